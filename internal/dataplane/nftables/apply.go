@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -89,7 +90,7 @@ func (d *Dataplane) reread() error {
 		s.have = nil
 	}
 	for _, a := range d.vips {
-		a.have = false
+		a.have, a.haveAssigned = false, false
 	}
 	for _, a := range d.members {
 		a.have = false
@@ -127,6 +128,10 @@ func (d *Dataplane) reread() error {
 	for a := range r.vips {
 		d.use(a, 0, 0)
 		d.vips[a].have = r.current
+	}
+	for a := range r.assigned {
+		d.use(a, 0, 0)
+		d.vips[a].haveAssigned = true
 	}
 	for a := range r.members {
 		d.countMember(a, 0)
@@ -346,8 +351,16 @@ func (d *Dataplane) change() *change {
 	for s := range d.dirty.sockets {
 		s.put(c, d.layout)
 	}
+	hostAddresses := sync.OnceValues(d.addresses)
 	for a := range d.dirty.vips {
 		a.put(c, d.layout.of(a.at).vips)
+		a.wantAssigned = a.assigners > 0
+		if a.wantAssigned && !d.assigned.ours[a.at] {
+			host, err := hostAddresses()
+			_, owned := host[a.at]
+			a.wantAssigned = err == nil && !owned // assign reports the error
+		}
+		c.update(d.layout.of(a.at).assigned, a.at.AsSlice(), a.haveAssigned, a.wantAssigned)
 	}
 	for a := range d.dirty.members {
 		a.put(c, d.layout.of(a.at).members)
@@ -382,7 +395,7 @@ func (d *Dataplane) committed() departed {
 		gone.sockets = append(gone.sockets, s)
 	}
 	for a := range d.dirty.vips {
-		a.have = a.users > 0
+		a.have, a.haveAssigned = a.users > 0, a.wantAssigned
 		if !a.have && a.assigners == 0 {
 			delete(d.vips, a.at)
 		}

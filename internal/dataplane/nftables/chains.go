@@ -44,12 +44,16 @@ func (l *layout) plainChains(w *rules) []chain {
 	invalid := chain{name: chainInvalid}
 	for _, f := range l.families() {
 		invalid.rules = append(invalid.rules,
-			f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop}),
+			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
+			join(destinationIsLocal(expr.CmpOpNeq), f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop})),
+			// On the host's own address, drop for allocated ports only. Setting the port serves as a
+			// membership test, which maps do not support before Linux 6.5.
+			join(isTCP(), f.is(), f.frontend(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
 			f.sourceIn(f.members, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
 	out = append(out, invalid)
 	for _, f := range l.families() {
-		out = append(out, l.vipChain(w, f), l.spreadChain(w, f))
+		out = append(out, l.vipChain(w, f), l.spreadChain(w, f), f.translateChain(), f.dnatChain(w))
 	}
 	return out
 }
@@ -75,14 +79,23 @@ func (f *family) markBy(s *set) []expr.Any {
 func (l *layout) vipChain(w *rules, f *family) chain {
 	others := w.protocols()
 	others.Invert = true
-	source := join(f.frontend(), []expr.Any{network(f.registers.source, f.saddr, f.addrLen)})
-	return chain{name: f.vip, rules: [][]expr.Any{
-		{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}},
-		join(f.is(), f.frontend(), []expr.Any{lookup(f.limited)}, source,
-			[]expr.Any{&expr.Lookup{SourceRegister: 1, SetName: f.sources.name, Invert: true}, goTo(chainDenied)}),
+	c := chain{name: f.vip, rules: [][]expr.Any{{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}}}}
+	for _, p := range ipProtocols {
+		c.rules = append(c.rules, join(isProtocol(p), f.is(), f.frontend(), []expr.Any{
+			lookup(f.limited),
+			network(1, f.daddr, f.addrLen), transport(f.registers.proto, 2, 2), network(f.registers.port, f.saddr, f.addrLen),
+			&expr.Lookup{SourceRegister: 1, SetName: f.sources[p].name, Invert: true}, goTo(chainDenied),
+		}))
+	}
+	c.rules = append(c.rules,
 		f.markBy(f.admitted),
-		{goTo(chainNobody)},
-	}}
+		// The port is not allocated. An address that Fairlead added must not expose the host's servers.
+		f.destinationIn(f.assigned, goTo(chainNobody)),
+		// Forwarding the packet would loop it back to the router. The remaining packets are not ours:
+		// they are for the host's own address, or from this host to what may be another host's.
+		join([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...)},
+			destinationIsLocal(expr.CmpOpNeq), []expr.Any{goTo(chainNobody)}))
+	return c
 }
 
 // opening is a segment that opens a connection.
@@ -105,11 +118,7 @@ func (l *layout) spreadChain(w *rules, f *family) chain {
 // cutRules end a connection: the client's packet is answered by a reset; the member's becomes the client's reset.
 // Once the client was told, the member's is answered by one.
 func cutRules() [][]expr.Any {
-	tell := []expr.Any{
-		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
-		masked(markKey(^markTold), markKey(markTold)),
-		&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
-	}
+	tell := setMarkBits(markTold, markTold)
 	return [][]expr.Any{
 		{l4proto(1), unequal(unix.IPPROTO_TCP), &expr.Verdict{Kind: expr.VerdictDrop}},
 		join([]expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(0)}, tell),
@@ -127,15 +136,15 @@ func cutRules() [][]expr.Any {
 }
 
 // baseChains are those that the kernel calls. Those of kind nat see a connection's first packet only.
-func (l *layout) baseChains(*rules) []chain {
+func (l *layout) baseChains(w *rules) []chain {
 	guard := chain{name: "guard", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
 		// Of all packets that conntrack knows this ends the chain, but for connections that are being ended.
 		join(markBits(markCut, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
 		{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(1), u32le(0)), unequal(0, 0, 0, 0), goTo(chainInvalid)},
 		join(markBits(markMask|markCut, markBase|markCut, expr.CmpOpEq), []expr.Any{goTo(chainCut)}),
 	}}
-	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: -100}
-	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: -100, rules: [][]expr.Any{
+	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
+	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: beforeKubeProxy, rules: [][]expr.Any{
 		// A reset that nobody and astray answer this host itself with.
 		join(flags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
 	}}
@@ -153,7 +162,8 @@ func (l *layout) baseChains(*rules) []chain {
 		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.members, nil), midway(),
 			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targets), &expr.Verdict{Kind: expr.VerdictDrop}}))
 	}
-	postrouting := chain{name: "postrouting", kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 100, rules: [][]expr.Any{
+	// This runs after kube-proxy's chain, which must clear the packet mark that it set.
+	postrouting := chain{name: "postrouting", kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 101, rules: [][]expr.Any{
 		join(markBits(markMask|markKeep, markBase|markKeep, expr.CmpOpNeq), []expr.Any{goTo(chainHide)}),
 	}}
 	for _, f := range l.families() { // A member that is a client of its own service.
@@ -168,5 +178,6 @@ func (l *layout) baseChains(*rules) []chain {
 	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300, rules: [][]expr.Any{
 		{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(probeMark)...), &expr.Notrack{}},
 	}}
-	return []chain{guard, prerouting, output, postrouting, probe}
+	return []chain{guard, prerouting, output, postrouting, probe,
+		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING), l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT)}
 }

@@ -56,6 +56,16 @@ func (c *change) putRange(s *set, o owner, first, last []byte) {
 	c.nin++
 }
 
+// update adds or removes a key if its desired membership differs from the actual one.
+func (c *change) update(s *set, key []byte, have, want bool) {
+	switch {
+	case want && !have:
+		c.put(s, owner{}, key, nil, "")
+	case have && !want:
+		c.take(s, owner{}, key)
+	}
+}
+
 // place is where an element of a batch is, for the kernel's word on what it refuses.
 type place struct {
 	message, offset int

@@ -27,8 +27,17 @@
 // instead: only what finds nothing in frontends4 is asked where it comes from, or whether its address is ours at all. A look-up
 // that finds nothing costs twice as much as one that does, and a test of bits in a packet or a mark next to nothing.
 //
-// Clients are turned away by a TCP reset, or ICMP port unreachable for UDP and SCTP, where a frontend has no member and
-// at ports of a served address that nobody serves; what sources may not connect is dropped.
+// A frontend without targets rejects clients with a TCP reset, or ICMP port unreachable for UDP and
+// SCTP. So do the unallocated ports of a load balancer address, unless the address is the host's
+// own. Packets from outside a frontend's source ranges are dropped.
+//
+// # Targets on this host
+//
+// Netfilter applies only one DNAT to a connection, so DNAT to a local node port would bypass
+// kube-proxy. The rules therefore first write the target into the headers of the first packet. If
+// the target is remote, DNAT follows at once. If it is local, the packet continues to kube-proxy's
+// chains, whose DNAT binds the original destination directly to a Pod. If they do not match, a
+// later chain applies the DNAT to the local port.
 //
 // # Connections that end
 //

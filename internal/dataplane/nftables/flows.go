@@ -40,6 +40,8 @@ type flow struct {
 	client   netip.AddrPort
 	vip      netip.AddrPort
 	member   netip.AddrPort
+	// target is the destination that Fairlead chose. It equals member unless the flow is delegated.
+	target netip.AddrPort
 	// back is where the member sends to: the client, or this host in its place.
 	back netip.AddrPort
 	// original is its first tuple as it came.
@@ -75,6 +77,7 @@ func (f *flow) decode(a nl.Attrs) {
 			f.client, f.vip, f.protocol = tuple(v)
 		case ctaTupleReply:
 			f.member, f.back, _ = tuple(v)
+			f.target = f.member
 		case ctaProtoInfo:
 			for t, tcp := range nl.Attrs(v).All() {
 				for u, state := range nl.Attrs(tcp).All() {

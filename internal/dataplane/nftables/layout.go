@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
@@ -30,20 +31,23 @@ type family struct {
 	fe, port *set
 	node     *set
 	vips     *set
+	// assigned is the subset of vips that Fairlead itself added to the host.
+	assigned *set
 	members  *set
 	// admitted are the frontends whose sources are limited, for sources that may connect.
-	admitted   *set
-	limited    *set
-	sources    *set
-	registers  registers
-	vip, spray string // chains
+	admitted *set
+	limited  *set
+	// sources holds the allowed source ranges, by IP protocol number. One set with the protocol in
+	// its key would do, but nft 1.0.6 cannot restore that on Linux 7.3.
+	sources               map[byte]*set
+	registers             registers
+	vip, spray, translate string // chains
 }
 
 // registers are those that nft itself uses: it prints only what it could have written.
 type registers struct {
-	proto, port, source   uint32 // of a key that begins in register 1
-	hashSource, hashPort  uint32
-	valueProto, valuePort uint32
+	proto, port          uint32 // of a key that begins in register 1
+	hashSource, hashPort uint32
 }
 
 // Types of nft, as `nft list` reads them.
@@ -94,13 +98,13 @@ func newLayout(table string) *layout {
 	l := &layout{table: table}
 	l.v4 = l.newFamily(family{
 		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: typeIPv4, addrLen: 4, saddr: 12, daddr: 16,
-		userdata: userdataSlots4, vip: "vip4", spray: "spread4",
-		registers: registers{proto: 9, port: 10, source: 11, hashSource: 14, hashPort: 15, valueProto: 13, valuePort: 14},
+		userdata: userdataSlots4, vip: "vip4", spray: "spread4", translate: "translate4",
+		registers: registers{proto: 9, port: 10, hashSource: 14, hashPort: 15},
 	})
 	l.v6 = l.newFamily(family{
 		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: typeIPv6, addrLen: 16, saddr: 8, daddr: 24,
-		userdata: userdataSlots6, vip: "vip6", spray: "spread6",
-		registers: registers{proto: 2, port: 13, source: 14, hashSource: 14, hashPort: 18, valueProto: 3, valuePort: 17},
+		userdata: userdataSlots6, vip: "vip6", spray: "spread6", translate: "translate6",
+		registers: registers{proto: 2, port: 13, hashSource: 14, hashPort: 18},
 	})
 	l.targets = l.add(&set{name: "targets", keyType: concat(typeProto, typeService), keyLen: 8})
 	l.groups = l.add(&set{name: "groups", keyType: typeMark, keyLen: 4, userdata: userdataHost})
@@ -125,11 +129,18 @@ func (l *layout) newFamily(f family) *family {
 	f.port = l.add(&set{name: "ports" + f.suffix, keyType: frontend, keyLen: length, dataType: typeService, dataLen: 2, userdata: userdataNetData})
 	f.node = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: f.userdata})
 	f.vips = l.add(&set{name: "vips" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
+	f.assigned = l.add(&set{name: "assigned" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.members = l.add(&set{name: "members" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.admitted = l.add(&set{name: "admitted" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
 	f.limited = l.add(&set{name: "limited" + f.suffix, keyType: frontend, keyLen: length})
-	f.sources = l.add(&set{name: "sources" + f.suffix, keyType: concat(f.addrType, typeProto, typeService, f.addrType), keyLen: length + uint32(f.addrLen),
-		interval: []uint32{uint32(f.addrLen), 1, 2, uint32(f.addrLen)}})
+	f.sources = map[byte]*set{}
+	for _, p := range ipProtocols {
+		f.sources[p] = l.add(&set{
+			name:    "sources" + f.suffix + "_" + strings.ToLower(string(protocolOf(p))),
+			keyType: concat(f.addrType, typeService, f.addrType), keyLen: 2*uint32(f.addrLen) + 4,
+			interval: []uint32{uint32(f.addrLen), 2, uint32(f.addrLen)},
+		})
+	}
 	return &f
 }
 
@@ -143,6 +154,9 @@ func (l *layout) of(a netip.Addr) *family {
 	}
 	return l.v6
 }
+
+// ipProtocols lists the IP protocol numbers that can be load balanced.
+var ipProtocols = []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP}
 
 func protocolNumber(p lb.Protocol) byte {
 	switch p {
@@ -199,8 +213,8 @@ func portValue(p uint16) []byte { return binary.BigEndian.AppendUint16(nil, p) }
 
 // sourceRange is the first and last key of a source that may reach a socket.
 func sourceRange(s lb.Socket, p netip.Prefix) (first, last []byte) {
-	first = append(frontendKey(s), p.Addr().AsSlice()...)
-	last = append(frontendKey(s), p.Addr().AsSlice()...)
+	first = slices.Concat(s.Address.AsSlice(), portValue(s.Port), []byte{0, 0}, p.Addr().AsSlice())
+	last = slices.Clone(first)
 	at := len(last) - len(p.Addr().AsSlice())
 	for i := p.Bits(); i < p.Addr().BitLen(); i++ {
 		last[at+i/8] |= 0x80 >> (i % 8)

@@ -2,12 +2,12 @@ package nftables
 
 // A connection's mark (ct mark) says that it is ours, which spread chose its member, and what to do with it:
 //
-//	 31       24  23   22    21     20  19        0
-//	┌───────────┬────┬─────┬──────┬────┬───────────┐
-//	│   0x1b    │cut │told │ keep │ ip │ spread    │
-//	└───────────┴────┴─────┴──────┴────┴───────────┘
+//	 31       24  23   22    21     20      19      18       0
+//	┌───────────┬────┬─────┬──────┬────┬───────────┬──────────┐
+//	│   0x1b    │cut │told │ keep │ ip │ delegated │ spread   │
+//	└───────────┴────┴─────┴──────┴────┴───────────┴──────────┘
 //
-// The lowest 22 bits are the group that nft's maps know. Cut and told are set on connections that are being ended.
+// The maps are keyed by the mark without the bits of markState.
 type mark uint32
 
 const (
@@ -21,12 +21,16 @@ const (
 	markKeep mark = 1 << 21
 	// markIP: the client's address alone chooses the member.
 	markIP mark = 1 << 20
+	// markDelegated: the target is a port of this host, and kube-proxy translated the connection.
+	markDelegated mark = 1 << 19
+	// markState covers the bits that differ between connections of one spread.
+	markState = markCut | markTold | markDelegated
 	// markIDs bounds the ids of spreads.
-	markIDs mark = 1 << 20
+	markIDs mark = 1 << 19
 )
 
 // spread is the mark of the spread that chose the connection's member.
-func (m mark) spread() mark { return m &^ (markCut | markTold) }
+func (m mark) spread() mark { return m &^ markState }
 
 func (m mark) ours() bool { return m&markMask == markBase }
 

@@ -1,6 +1,7 @@
 package nftables
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,11 +16,11 @@ import (
 // running is what the kernel has in our table.
 type running struct {
 	// exists: there is a table of our name; current: of this layout.
-	exists, current bool
-	sockets         map[lb.Socket]*runningSocket
-	spreads         map[mark]*runningSpread
-	vips, members   map[netip.Addr]bool
-	targets         map[uint16]bool
+	exists, current         bool
+	sockets                 map[lb.Socket]*runningSocket
+	spreads                 map[mark]*runningSpread
+	vips, assigned, members map[netip.Addr]bool
+	targets                 map[uint16]bool
 }
 
 type runningSocket struct {
@@ -76,7 +77,7 @@ func (l *layout) read(c *nl.Conn) (*running, error) {
 }
 
 func (l *layout) readOnce(c *nl.Conn) (*running, error) {
-	r := &running{sockets: map[lb.Socket]*runningSocket{}, spreads: map[mark]*runningSpread{}, vips: map[netip.Addr]bool{}, members: map[netip.Addr]bool{}, targets: map[uint16]bool{}}
+	r := &running{sockets: map[lb.Socket]*runningSocket{}, spreads: map[mark]*runningSpread{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, members: map[netip.Addr]bool{}, targets: map[uint16]bool{}}
 	var foreign bool
 	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Head(unix.NFPROTO_INET, 0), nil, nl.HeadLen, func(_ []byte, a nl.Attrs) error {
 		var name, note string
@@ -232,6 +233,19 @@ func (r *running) takeFamily(f *family, set *set) func(listed) {
 			}
 		}
 	}
+	for p, sources := range f.sources {
+		if set != sources {
+			continue
+		}
+		return func(e listed) {
+			if len(e.key) != int(set.keyLen) {
+				return
+			}
+			a, _ := netip.AddrFromSlice(e.key[:f.addrLen])
+			s := r.socket(lb.Socket{Address: a, Protocol: protocolOf(p), Port: binary.BigEndian.Uint16(e.key[f.addrLen:])})
+			s.sources = append(s.sources, sourceKeys{string(e.key), cmp.Or(string(e.last), string(e.key))})
+		}
+	}
 	switch set {
 	case f.fe, f.admitted:
 		return func(e listed) {
@@ -250,15 +264,6 @@ func (r *running) takeFamily(f *family, set *set) func(listed) {
 		}
 	case f.limited:
 		return func(e listed) { of(e, func(s *runningSocket) { s.limited = true }) }
-	case f.sources:
-		return func(e listed) {
-			first, last := string(e.key), string(e.last)
-			if len(e.last) == 0 {
-				last = first
-			}
-			e.key = e.key[:max(len(e.key)-f.addrLen, 0)]
-			of(e, func(s *runningSocket) { s.sources = append(s.sources, sourceKeys{first, last}) })
-		}
 	case f.node:
 		return func(e listed) {
 			a, ok := netip.AddrFromSlice(e.value)
@@ -273,6 +278,8 @@ func (r *running) takeFamily(f *family, set *set) func(listed) {
 		}
 	case f.vips:
 		return address(r.vips)
+	case f.assigned:
+		return address(r.assigned)
 	case f.members:
 		return address(r.members)
 	}

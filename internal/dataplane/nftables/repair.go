@@ -129,6 +129,7 @@ func (d *Dataplane) compare(commits int) error {
 // has says that r is what the kernel is believed to have.
 func (d *Dataplane) has(r *running) bool {
 	same := len(r.vips) == countAll(d.vips, func(a *address) bool { return a.have && r.vips[a.at] }, func(a *address) bool { return a.have }) &&
+		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.at] }, func(a *address) bool { return a.haveAssigned }) &&
 		len(r.members) == countAll(d.members, func(a *address) bool { return a.have && r.members[a.at] }, func(a *address) bool { return a.have }) &&
 		len(r.targets) == countAll(d.targets, func(t *target) bool { return t.have && r.targets[t.port] }, func(t *target) bool { return t.have })
 	if !same {

@@ -160,7 +160,7 @@ func (w *rules) addRule(chain string, exprs []expr.Any) {
 	a.String(unix.NFTA_RULE_CHAIN, chain)
 	list := a.Begin(unix.NFTA_RULE_EXPRESSIONS)
 	for _, e := range exprs {
-		b, err := expr.Marshal(unix.NFPROTO_INET, e)
+		b, err := marshal(e)
 		if err != nil { // Only a rule that can't be written at all comes here: the first test finds it.
 			panic(err)
 		}
@@ -168,6 +168,24 @@ func (w *rules) addRule(chain string, exprs []expr.Any) {
 	}
 	a.End(list)
 	w.b.Add(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, unix.NFPROTO_INET, a)
+}
+
+// rawExpr is an expression with attributes that package expr cannot encode.
+type rawExpr struct {
+	expr.Any // always nil; the interface has unexported methods
+	name     string
+	attrs    nl.Attrs
+}
+
+func marshal(e expr.Any) ([]byte, error) {
+	raw, ok := e.(rawExpr)
+	if !ok {
+		return expr.Marshal(unix.NFPROTO_INET, e)
+	}
+	var a nl.Attrs
+	a.String(unix.NFTA_EXPR_NAME, raw.name)
+	a.Bytes(unix.NFTA_EXPR_DATA|unix.NLA_F_NESTED, raw.attrs)
+	return a, nil
 }
 
 // carried is whether the protocol is one that is carried.
@@ -194,7 +212,7 @@ func (w *rules) protocols() *expr.Lookup {
 	a.String(unix.NFTA_SET_ELEM_LIST_SET, name)
 	a.U32(unix.NFTA_SET_ELEM_LIST_SET_ID, id)
 	list := a.Begin(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
-	for _, p := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP} {
+	for _, p := range ipProtocols {
 		e := a.Begin(unix.NFTA_LIST_ELEM)
 		k := a.Begin(unix.NFTA_SET_ELEM_KEY)
 		a.Bytes(unix.NFTA_DATA_VALUE, []byte{p})
@@ -241,7 +259,28 @@ func (f *family) is() []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equal(f.nfproto)}
 }
 
-func isTCP() []expr.Any { return []expr.Any{l4proto(1), equal(unix.IPPROTO_TCP)} }
+func isProtocol(p byte) []expr.Any { return []expr.Any{l4proto(1), equal(p)} }
+
+func isTCP() []expr.Any { return isProtocol(unix.IPPROTO_TCP) }
+
+// destinationIsLocal tests whether the destination is (CmpOpEq) or is not an address of this host.
+func destinationIsLocal(op expr.CmpOp) []expr.Any {
+	return []expr.Any{
+		&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
+		&expr.Cmp{Op: op, Register: 1, Data: u32le(unix.RTN_LOCAL)},
+	}
+}
+
+// setMarkBits replaces the bits of mask in the connection's mark.
+func setMarkBits(mask, value mark) []expr.Any {
+	return []expr.Any{
+		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
+		masked(markKey(^mask), markKey(value)),
+		&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
+	}
+}
+
+func verdict(kind expr.VerdictKind) []expr.Any { return []expr.Any{&expr.Verdict{Kind: kind}} }
 
 // markBits compares the bits of mask in the connection's mark.
 func markBits(mask, value mark, op expr.CmpOp) []expr.Any {
@@ -290,9 +329,7 @@ func (f *family) toMember(protocols []expr.Any, byFlow bool) []expr.Any {
 		[]expr.Any{
 			&expr.Hash{SourceRegister: r.hashSource, DestRegister: 9, Length: length, Modulus: slots, Seed: hashSeed, Type: expr.HashTypeJenkins},
 			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.node.name},
-			network(2, f.daddr, f.addrLen), l4proto(r.valueProto), transport(r.valuePort, 2, 2),
-			&expr.Lookup{SourceRegister: 2, DestRegister: 2, IsDestRegSet: true, SetName: f.port.name},
-			&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.nfproto), RegAddrMin: 1, RegProtoMin: 2, Specified: true},
+			f.setDestinationAddress(), goTo(f.translate),
 		})
 }
 

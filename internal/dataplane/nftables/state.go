@@ -155,6 +155,8 @@ type address struct {
 	// users hold it in its set; assigners want it on this host.
 	users, assigners int
 	have             bool
+	// wantAssigned and haveAssigned are its desired and actual membership in family.assigned.
+	wantAssigned, haveAssigned bool
 }
 
 // target is a port of members that see the client's address.
@@ -290,6 +292,7 @@ func (s *socket) put(c *change, l *layout) {
 	if slices.Equal(have.sources, want.sources) {
 		return
 	}
+	sources := f.sources[protocolNumber(s.at.Protocol)]
 	keep := map[sourceKeys]bool{}
 	for _, k := range want.sources {
 		keep[k] = true
@@ -298,32 +301,22 @@ func (s *socket) put(c *change, l *layout) {
 		if keep[k] {
 			delete(keep, k)
 		} else {
-			c.takeRange(f.sources, o, []byte(k.first), []byte(k.last))
+			c.takeRange(sources, o, []byte(k.first), []byte(k.last))
 		}
 	}
 	for _, k := range want.sources {
 		if keep[k] {
-			c.putRange(f.sources, o, []byte(k.first), []byte(k.last))
+			c.putRange(sources, o, []byte(k.first), []byte(k.last))
 		}
 	}
 }
 
 // put adds to c what makes the port a target, or not.
 func (t *target) put(c *change, l *layout) {
-	switch wanted := t.users > 0; {
-	case wanted && !t.have:
-		c.put(l.targets, owner{}, targetKey(t.port), nil, "")
-	case !wanted && t.have:
-		c.take(l.targets, owner{}, targetKey(t.port))
-	}
+	c.update(l.targets, targetKey(t.port), t.have, t.users > 0)
 }
 
 // put adds to c what makes the address a member of set, or not.
 func (a *address) put(c *change, s *set) {
-	switch wanted := a.users > 0; {
-	case wanted && !a.have:
-		c.put(s, owner{}, a.at.AsSlice(), nil, "")
-	case !wanted && a.have:
-		c.take(s, owner{}, a.at.AsSlice())
-	}
+	c.update(s, a.at.AsSlice(), a.have, a.users > 0)
 }

@@ -149,6 +149,8 @@ type sweep struct {
 	flushes map[flush]bool
 	cut     []flow
 	forget  []flow
+	// local is built when the sweep finds its first delegated flow.
+	local *localTargets
 }
 
 // sweep counts, cuts and flushes.
@@ -161,7 +163,7 @@ func (d *Dataplane) sweep(now time.Time) found {
 			d.log.Warn("connections can't be counted", "err", err)
 			return found{active: true}
 		}
-		s.missing = err != nil
+		s.missing = s.missing || err != nil
 		s.partial = s.missing
 	}
 	s.act()
@@ -190,7 +192,7 @@ func (s *sweep) begin() (m, mask mark, any bool) {
 		s.flushes[f] = true
 		tags[f.tag] = true
 	}
-	mask = ^(markCut | markTold)
+	mask = ^markState
 	for k, v := range s.d.byMark {
 		if !tags[v.tag] && len(v.pools) > 0 {
 			continue
@@ -225,9 +227,12 @@ func (s *sweep) look(f *flow) {
 		return
 	}
 	s.perMark[m]++
+	if f.mark&markDelegated != 0 {
+		f.target = s.delegatedTarget(f, sp)
+	}
 	if f.protocol != unix.IPPROTO_TCP || f.state <= tcpSynSent {
 		// What has no connection to lose goes elsewhere with its next packet.
-		a := f.member.Addr()
+		a := f.target.Addr()
 		flushed := s.flushes[flush{tag: sp.tag, address: a}] || s.flushes[flush{mark: m, tag: sp.tag, address: a}]
 		if flushed && !slices.Contains(sp.have, a) { // Else it is back, with new flows.
 			s.forget = append(s.forget, f.keep())
@@ -241,7 +246,7 @@ func (s *sweep) look(f *flow) {
 		s.bound(f, c.since, c.drain)
 	}
 	if l != nil {
-		s.leavers[leaverKey{sp.tag, f.member.Addr()}]++
+		s.leavers[leaverKey{sp.tag, f.target.Addr()}]++
 		drain := l.drainFor
 		if drain == lb.DrainUnset {
 			drain = s.drainOf(at, c)
@@ -262,12 +267,12 @@ func (s *sweep) drainOf(at lb.Socket, c *closer) time.Duration {
 
 // closerOf is the route of f, if its socket no longer has it.
 func (s *sweep) closerOf(at lb.Socket, sp *spread, f *flow) *closer {
-	k := closerKey{at, sp.tag, f.member.Port()}
+	k := closerKey{at, sp.tag, f.target.Port()}
 	c := s.d.leaving.closers[k]
 	if c != nil || !s.whole {
 		return c
 	}
-	if socket := s.d.sockets[at]; socket != nil && socket.have != nil && socket.have.tag == sp.tag && socket.have.port == f.member.Port() {
+	if socket := s.d.sockets[at]; socket != nil && socket.have != nil && socket.have.tag == sp.tag && socket.have.port == f.target.Port() {
 		return nil
 	}
 	// A former process left it. Whose it was nobody knows; its address must not seem to be free.
@@ -279,7 +284,7 @@ func (s *sweep) closerOf(at lb.Socket, sp *spread, f *flow) *closer {
 }
 
 func (s *sweep) leaverOf(at lb.Socket, sp *spread, f *flow) *leaver {
-	k := leaverKey{sp.tag, f.member.Addr()}
+	k := leaverKey{sp.tag, f.target.Addr()}
 	l := s.d.leaving.leavers[k]
 	if l != nil || !s.whole {
 		return l
@@ -287,7 +292,7 @@ func (s *sweep) leaverOf(at lb.Socket, sp *spread, f *flow) *leaver {
 	if sp.group == nil { // Nobody uses the group: its routes are closers.
 		return nil
 	}
-	if _, ok := sp.group.addresses[f.member.Addr()]; ok {
+	if _, ok := sp.group.addresses[f.target.Addr()]; ok {
 		return nil
 	}
 	l = &leaver{tenant: sp.group.key.tenant, since: s.now, drainFor: lb.DrainUnset, gone: true}

@@ -1,0 +1,147 @@
+package nftables
+
+import (
+	"net/netip"
+
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// Chain priorities around dstnat (-100), which kube-proxy uses in iptables and nftables mode.
+// See "Targets on this host" in the package comment.
+const (
+	beforeKubeProxy = -101
+	afterKubeProxy  = -99
+)
+
+// Constants of linux/netfilter/nf_tables.h that x/sys lacks.
+const (
+	ctKeyDstIP  = 20
+	ctKeyDstIP6 = 22
+)
+
+// translateChain receives a first packet that already has the target's address, and sets its port.
+// It has a rule per protocol because nft restores "th dport set" without a checksum update.
+func (f *family) translateChain() chain {
+	key := []expr.Any{f.originalDestination(), l4proto(f.registers.proto), transport(f.registers.port, 2, 2)}
+	c := chain{name: f.translate}
+	for _, p := range ipProtocols {
+		c.rules = append(c.rules, join(isProtocol(p), key, f.setDestinationPort(), []expr.Any{goTo("dnat" + f.suffix)}))
+	}
+	c.rules = append(c.rules, verdict(expr.VerdictDrop)) // The frontend was removed between the lookups.
+	return c
+}
+
+// dnatChain binds the connection to the packet's destination, or offers a local one to kube-proxy.
+func (f *family) dnatChain(w *rules) chain {
+	return chain{name: "dnat" + f.suffix, rules: [][]expr.Any{
+		join(destinationIsLocal(expr.CmpOpEq), setMarkBits(markDelegated, markDelegated), verdict(expr.VerdictAccept)),
+		f.dnat(w),
+	}}
+}
+
+// localChain translates the connections to a local target that kube-proxy did not take.
+func (l *layout) localChain(w *rules, name string, hook uint32) chain {
+	return chain{name: name, kind: "nat", hook: hook, priority: afterKubeProxy, rules: [][]expr.Any{
+		join(markBits(markMask|markDelegated, markBase|markDelegated, expr.CmpOpNeq), verdict(expr.VerdictAccept)),
+		setMarkBits(markDelegated, 0),
+		l.v4.dnat(w),
+		l.v6.dnat(w),
+	}}
+}
+
+// dnat translates the whole connection to the current destination of its first packet.
+func (f *family) dnat(w *rules) []expr.Any {
+	return join(w.carried(), f.is(), []expr.Any{
+		network(1, f.daddr, f.addrLen), transport(2, 2, 2),
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.nfproto), RegAddrMin: 1, RegProtoMin: 2, Specified: true},
+	})
+}
+
+// originalDestination loads the address that the client connected to into register 1.
+func (f *family) originalDestination() expr.Any {
+	key := uint32(ctKeyDstIP)
+	if f.nfproto == unix.NFPROTO_IPV6 {
+		key = ctKeyDstIP6
+	}
+	var a nl.Attrs
+	a.U32(unix.NFTA_CT_KEY, key)
+	a.U32(unix.NFTA_CT_DREG, 1)
+	a.U8(unix.NFTA_CT_DIRECTION, 0)
+	return rawExpr{name: "ct", attrs: a}
+}
+
+// setDestinationAddress writes register 1 to the packet's destination address.
+func (f *family) setDestinationAddress() expr.Any {
+	e := writePayload(unix.NFT_PAYLOAD_NETWORK_HEADER, f.daddr, uint32(f.addrLen))
+	if f.nfproto == unix.NFPROTO_IPV4 {
+		e.attrs.U32(unix.NFTA_PAYLOAD_CSUM_TYPE, unix.NFT_PAYLOAD_CSUM_INET)
+		e.attrs.U32(unix.NFTA_PAYLOAD_CSUM_OFFSET, 10)
+	}
+	return e
+}
+
+// setDestinationPort writes the target port of the frontend in register 1 to the packet.
+func (f *family) setDestinationPort() []expr.Any {
+	return []expr.Any{
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.port.name},
+		writePayload(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2),
+	}
+}
+
+// writePayload writes register 1 to a header and updates the TCP or UDP checksum. A UDP checksum of
+// zero stays zero. The NAT that follows recomputes the SCTP checksum.
+func writePayload(base, offset, length uint32) rawExpr {
+	var a nl.Attrs
+	a.U32(unix.NFTA_PAYLOAD_SREG, 1)
+	a.U32(unix.NFTA_PAYLOAD_BASE, base)
+	a.U32(unix.NFTA_PAYLOAD_OFFSET, offset)
+	a.U32(unix.NFTA_PAYLOAD_LEN, length)
+	a.U32(unix.NFTA_PAYLOAD_CSUM_FLAGS, unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR)
+	return rawExpr{name: "payload", attrs: a}
+}
+
+// localTargets holds what a sweep needs to attribute delegated flows to targets.
+type localTargets struct {
+	// addresses are the host's own.
+	addresses []netip.Addr
+	// ports maps a removed route, with port 0 in the key, to its target port.
+	ports map[closerKey]uint16
+}
+
+// delegatedTarget returns the local node port that a flow was sent to. Conntrack only records the
+// Pod that kube-proxy chose, but draining applies to the node.
+func (s *sweep) delegatedTarget(f *flow, sp *spread) netip.AddrPort {
+	d := s.d
+	if s.local == nil {
+		s.local = &localTargets{ports: map[closerKey]uint16{}}
+		host, err := d.addresses()
+		if err != nil {
+			d.log.Warn("failed to list the host's addresses", "err", err)
+			s.missing = true
+		}
+		for a, assigned := range host {
+			if !assigned {
+				s.local.addresses = append(s.local.addresses, a)
+			}
+		}
+		for k := range d.leaving.closers {
+			s.local.ports[closerKey{k.socket, k.tag, 0}] = k.port
+		}
+	}
+	port := s.local.ports[closerKey{f.socket(), sp.tag, 0}]
+	if socket := d.sockets[f.socket()]; socket != nil && socket.have != nil && socket.have.tag == sp.tag {
+		port = socket.have.port
+	}
+	for _, a := range s.local.addresses {
+		_, target := d.leaving.leavers[leaverKey{sp.tag, a}]
+		if !target && sp.group != nil {
+			_, target = sp.group.addresses[a]
+		}
+		if target && a.Is4() == f.vip.Addr().Is4() {
+			return netip.AddrPortFrom(a, port)
+		}
+	}
+	return netip.AddrPortFrom(f.member.Addr(), port)
+}
