@@ -2,12 +2,14 @@ package hollow
 
 import (
 	"errors"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/kubernetes/pkg/proxy"
 )
@@ -86,6 +88,29 @@ func (s tcpSocket) serve(n *nodePort) {
 			reset(c)
 		}
 	}
+}
+
+// Close refuses new connections, waits until serve has accepted the established ones, and closes
+// the listener. Closing it at once would reset the connections in its accept queue, which a real
+// node port does not have.
+func (s tcpSocket) Close() error {
+	raw, err := s.SyscallConn()
+	if err != nil {
+		return err
+	}
+	controlErr := raw.Control(func(fd uintptr) {
+		// No SYN matches a listener that is bound to a nonexistent interface.
+		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, math.MaxInt32)
+		for i := 0; err == nil && i < 1000; i++ {
+			time.Sleep(time.Millisecond) // also lets handshakes in progress finish
+			var info *unix.TCPInfo
+			info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+			if err == nil && info.Unacked == 0 { // the length of a listener's accept queue
+				return
+			}
+		}
+	})
+	return errors.Join(controlErr, err, s.TCPListener.Close())
 }
 
 // choose picks an endpoint at random, as kube-proxy does, or the client's own one.
