@@ -1,44 +1,40 @@
 # Fairlead. Two commands do everything: make demo and make test.
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-capi bench-capi check generate bench bench-dataplane build kube metallb capi clusterctl components
+.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane build kube metallb capi clusterctl components
 # One set of build flags, so that all builds and tests share one compile cache.
 export CGO_ENABLED := 0
 BIG := GOGC=off GOMEMLIMIT=3GiB
-# Tests that run programs are run anew each time: of those go's cache of results knows nothing.
-ANEW := go test -count=1
-PURE := ./internal/lb/... ./internal/dataplane/builtin/... ./internal/dataplane/nftables/... ./internal/health/... ./internal/resolve/... ./internal/traffic/...
+TAGS := -tags e2e,long,external
 
 help: ## Show this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: build kube ## A hub, two tenant clusters and two proxies on this machine; ARGS=--check runs its story and ends
 	bin/fairlead demo $(ARGS)
 
-test: build kube metallb ## As root: all tests: units, data planes in network namespaces, real API servers, the demo's story
-	@hack/deps.sh nft conntrack gcc
-	go test -p 1 -timeout 20m $$(go list ./... | grep -v fairlead/test/)
-	$(ANEW) -p 1 -timeout 20m $$(go list ./test/... | grep -v -e /test/e2e -e /test/survival)
-	$(ANEW) -timeout 20m -v ./test/e2e # alone, because it measures traffic
-	$(ANEW) -timeout 20m -v ./test/survival # likewise
-	CGO_ENABLED=1 go test -race -timeout 10m $(PURE)
-	go -C hack/kube test -timeout 10m ./...
+test: build kube ## Unit and API server tests; needs no root
+	@hack/test.sh unit
 
-test-capi: build kube capi clusterctl ## As root: load balancers of control planes under Cluster API's own controllers; ARGS=-all tells all stories
-	@hack/deps.sh nft
-	go -C test/capi vet ./... && go -C test/capi test -count=1 -parallel 4 -timeout 40m -v . $(ARGS)
+# hack/test.sh lists the parts of these two tiers and builds what each part needs.
+test-e2e: ## As root: end-to-end tests and the race detector; select with RUN=<pattern> or PART=<name>
+	@RUN='$(value RUN)' hack/test.sh e2e
+
+test-long: ## As root: fault, limit, upgrade, Cluster API and simulation tests; select with RUN or PART
+	@RUN='$(value RUN)' hack/test.sh long
 
 bench-capi: build kube capi ## As root: what clients of such control planes lose, with hooks and without, by data plane; and a hundred Clusters at once
 	@hack/deps.sh nft
-	go -C test/capi test -count=1 -parallel 2 -timeout 90m -v -run TestStories -bench . -benchtime 1x . -all -every 20ms
+	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestStories -bench . -benchtime 1x . -all -every 20ms
 
 check: ## Formatting, vet, staticcheck, import rules, generated code up to date
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo "run: gofmt -w on these files"; exit 1; }
-	$(BIG) go vet ./...
+	$(BIG) go vet $(TAGS) ./...
+	$(BIG) go -C test/capi vet $(TAGS) ./...
 	$(BIG) go -C hack/kube vet ./...
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	$(BIG) go build -C hack/tools -o ../../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
-	bin/staticcheck ./...
+	bin/staticcheck $(TAGS) ./...
 
 generate: ## Deep copies and CRDs from api/
 	go run ./hack/crdgen

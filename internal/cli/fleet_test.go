@@ -19,7 +19,6 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/cli"
 	"fairlead.dev/fairlead/internal/fleet"
-	"fairlead.dev/fairlead/internal/testkit"
 	"fairlead.dev/fairlead/internal/testkit/kubetest"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -69,21 +68,13 @@ func startSite(t *testing.T) *site {
 	t.Helper()
 	dir := t.TempDir()
 	s := &site{plugin: filepath.Join(dir, "kubectl-fairlead"), completion: filepath.Join(dir, "kubectl_complete-fairlead")}
-	root, err := testkit.ModuleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	self := filepath.Join(dir, "fairlead")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", self, "./cmd/fairlead")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building fairlead: %s\n%s", err, out)
-	}
+	self := kubetest.Build(t, "cmd/fairlead")
 	for _, link := range []string{s.plugin, s.completion} {
-		if err := os.Symlink("fairlead", link); err != nil {
+		if err := os.Symlink(self, link); err != nil {
 			t.Fatal(err)
 		}
 	}
+	var err error
 	s.Fleet, err = fleet.Start(t.Context(), fleet.Options{Self: self, Tenants: 2, Say: func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }})
 	t.Cleanup(func() {
 		if err := s.Stop(); err != nil {

@@ -1,3 +1,5 @@
+//go:build long
+
 package simulation_test
 
 import (
@@ -6,15 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"fairlead.dev/fairlead/internal/simulation"
 )
 
 const (
-	// steps of a schedule, under faults.
-	steps = 1200
 	// schedules of a test that are played where FAIRLEAD_SIM_SCHEDULES doesn't say how many.
 	schedules = 500
 	// ofMachines are those of control planes, more those in which their hub changes, or proxies check them.
@@ -24,14 +23,6 @@ const (
 	// within is how many schedules a planted bug may take to be found.
 	within = 600
 )
-
-// run plays one schedule on a clock of its own.
-func run(t *testing.T, o simulation.Options) (r simulation.Result) {
-	t.Helper()
-	o.Steps = steps
-	synctest.Test(t, func(*testing.T) { r = simulation.Run(o) })
-	return r
-}
 
 // number reads an environment variable.
 func number(t *testing.T, name string, otherwise uint64) uint64 {
@@ -90,32 +81,6 @@ func TestMachinesAreCheckedWhileTheyComeAndGo(t *testing.T) {
 	}
 }
 
-// TestWhatOnceBrokeHolds plays schedules in which something was taken away, or was Programmed and not served, before it was mended. They are
-// the same schedules for as long as nobody draws otherwise.
-func TestWhatOnceBrokeHolds(t *testing.T) {
-	for seed, why := range map[uint64]string{
-		199:  "a new leader has not heard yet of a proxy that the copy doesn't know in a namespace",
-		2469: "the hub changes twice before a proxy asks, that has heard of the one before that a frontend ends",
-		3238: "an Address is adopted for a LoadBalancer that is missing, and the answer is lost",
-		3321: "a namespace was ending when the copy was made",
-		3356: "a namespace was ending when the copy was made, and its Tenant's agent is awaited",
-		4549: "the hub operator's own namespace was ending when the copy was made",
-		4967: "a namespace that took no report is made anew",
-	} {
-		if r := run(t, simulation.Options{Seed: seed, Changes: true}); r.Broken != "" {
-			t.Errorf("seed %d (%s): %s", seed, why, r.Broken)
-		}
-	}
-}
-
-// TestPeopleBringMachinesThatAreWaitedFor plays a schedule at whose end targets serve whose Machine, without its hooks, is gone, and the only one
-// that stays isn't selected: all stands still until another one comes. It is the same schedule for as long as nobody draws otherwise.
-func TestPeopleBringMachinesThatAreWaitedFor(t *testing.T) {
-	if r := run(t, simulation.Options{Seed: 992, Machines: true}); r.Broken != "" {
-		t.Error(r.Broken)
-	}
-}
-
 // summary is what happened in all schedules.
 type summary struct {
 	sync.Mutex
@@ -170,7 +135,7 @@ func play(t *testing.T, o simulation.Options, schedules uint64) *summary {
 					r := run(t, o)
 					sum.add(r)
 					if r.Broken != "" {
-						t.Errorf("%s\n\treplay: FAIRLEAD_SIM_SEED=%d go test ./internal/simulation -v -run %s", r.Broken, o.Seed, name)
+						t.Errorf("%s\n\treplay: FAIRLEAD_SIM_SEED=%d go test -tags long ./internal/simulation -v -run %s", r.Broken, o.Seed, name)
 					}
 				}
 			})
@@ -179,23 +144,6 @@ func play(t *testing.T, o simulation.Options, schedules uint64) *summary {
 	t.Logf("%d schedules: Programmed %d times, %d addresses freed, %d members drained, hubs changed %d times, %d proxies thawed, %d frontends kept, %d rivals, %d Machines gone, %d hooks lifted; %.0f schedules a minute",
 		sum.schedules, sum.Programmed, sum.Freed, sum.Drained, sum.Changed, sum.Thawed, sum.Kept, sum.Rivals, sum.Gone, sum.Lifted, float64(sum.schedules)/time.Since(began).Minutes())
 	return sum
-}
-
-func TestASeedReplays(t *testing.T) {
-	var told [2]string
-	for i := range told {
-		run(t, simulation.Options{Seed: 12, Machines: true, Log: func(format string, args ...any) {
-			for _, a := range args {
-				if s, ok := a.(string); ok {
-					told[i] += s
-				}
-			}
-			told[i] += format
-		}})
-	}
-	if told[0] != told[1] || told[0] == "" {
-		t.Error("the same seed made two schedules")
-	}
 }
 
 // planted are the bugs that the judge must find: all that a Bug names. says is what it finds, where others would do too.

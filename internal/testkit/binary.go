@@ -2,10 +2,13 @@ package testkit
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"syscall"
 )
 
 // KubeBinaryEnv names the environment variable with the path of the kube binary.
@@ -52,4 +55,29 @@ func ModuleRoot() (string, error) {
 			return "", fmt.Errorf("%s is not inside the module fairlead.dev/fairlead", start)
 		}
 	}
+}
+
+// Build builds a program of this module, such as "cmd/fairlead", into bin and returns its path.
+// All test packages share the result, so the program is linked only when it is out of date.
+func Build(ctx context.Context, pkg string) (string, error) {
+	root, err := ModuleRoot()
+	if err != nil {
+		return "", err
+	}
+	// The lock keeps parallel test packages from writing the same file.
+	lock, err := os.Open(filepath.Join(root, pkg))
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return "", fmt.Errorf("locking %s: %w", pkg, err)
+	}
+	path := filepath.Join(root, "bin", filepath.Base(pkg))
+	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, "./"+pkg)
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building %s: %w\n%s", pkg, err, out)
+	}
+	return path, nil
 }

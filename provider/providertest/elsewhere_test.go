@@ -3,10 +3,6 @@ package providertest_test
 import (
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
-	"os"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,34 +11,6 @@ import (
 	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/provider/webhook"
 )
-
-// The end point over HTTP of a provider that is elsewhere, held to the suite: docs/providers.md says how to run this. Nothing of it runs where the
-// environment doesn't say where that is.
-func TestUnlessSkippedAProviderElsewhere(t *testing.T) {
-	url := os.Getenv("FAIRLEAD_PROVIDER_URL")
-	if url == "" {
-		t.Skip("NOT RUN: no provider elsewhere was tested, for FAIRLEAD_PROVIDER_URL isn't set")
-	}
-	at := place{members: strings.Split(os.Getenv("FAIRLEAD_PROVIDER_MEMBERS"), ",")}
-	port, err := strconv.ParseUint(os.Getenv("FAIRLEAD_PROVIDER_PORT"), 10, 16)
-	if err != nil || port == 0 || len(at.members) < 3 {
-		t.Fatalf("FAIRLEAD_PROVIDER_MEMBERS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three addresses with commas between them, and a port at which they take connections", at.members, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
-	}
-	at.port = int32(port)
-	if at.first, err = netip.ParseAddrPort(os.Getenv("FAIRLEAD_PROVIDER_ENDPOINT")); err != nil {
-		t.Fatalf("FAIRLEAD_PROVIDER_ENDPOINT: %v: set the first of some thirty addresses that it may serve at, with a port, such as 192.0.2.10:7443", err)
-	}
-	settle := time.Second
-	if text := os.Getenv("FAIRLEAD_PROVIDER_SETTLE"); text != "" {
-		if settle, err = time.ParseDuration(text); err != nil {
-			t.Fatalf("FAIRLEAD_PROVIDER_SETTLE: %v: set how long new connections may come after a member is called draining, such as 5s", err)
-		}
-	}
-	hub, controller := newHub(t)
-	s := suite(hub, controller, elsewhere(t, url, os.Getenv("FAIRLEAD_PROVIDER_TOKEN"), settle), at)
-	s.Patience = 2*time.Minute + 4*settle
-	s.Run(t)
-}
 
 // elsewhere are options of a controller of FooLoadBalancers, whose calls somebody answers at a URL.
 func elsewhere(t *testing.T, url, token string, settle time.Duration) provider.Options {

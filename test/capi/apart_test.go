@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package capi_test
 
 import (

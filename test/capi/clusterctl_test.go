@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package capi_test
 
 import (
@@ -98,7 +100,7 @@ func newClusterctl(t *testing.T) *clusterctl {
 	built, dir := filepath.Join(root(t), "bin", "clusterctl"), t.TempDir()
 	c := &clusterctl{path: filepath.Join(built, "clusterctl"), config: filepath.Join(dir, "clusterctl.yaml"), home: dir, repository: filepath.Join(dir, "repository")}
 	if _, err := os.Stat(c.path); err != nil {
-		t.Fatalf("clusterctl is not built; run `make test-capi` (%v)", err)
+		t.Fatalf("clusterctl is not built; run `make capi clusterctl` (%v)", err)
 	}
 	components := filepath.Join(dir, "components")
 	command(t, "go", "build", "-o", components, "./hack/components")
@@ -108,7 +110,7 @@ func newClusterctl(t *testing.T) *clusterctl {
 
 	kinds, err := filepath.Glob(filepath.Join(built, "crd", "*.yaml"))
 	if err != nil || len(kinds) == 0 {
-		t.Fatalf("Cluster API's kinds are missing; run `make test-capi` (%v)", err)
+		t.Fatalf("Cluster API's kinds are missing; run `make capi clusterctl` (%v)", err)
 	}
 	core := []string{"apiVersion: v1\nkind: Namespace\nmetadata: {name: capi-system}\n"}
 	for _, file := range kinds {
@@ -320,7 +322,7 @@ func (h *hub) isGone() {
 // startManager starts our manager with the rights that clusterctl installed.
 func (h *hub) startManager(port int) *testkit.Process {
 	h.t.Helper()
-	return kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: build(h.t, "cmd/fairlead"), Args: []string{"manager",
+	return kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: kubetest.Build(h.t, "cmd/fairlead"), Args: []string{"manager",
 		"--kubeconfig=" + h.account(v1alpha1.SystemNamespace, "fairlead-manager"), fmt.Sprintf("--metrics-address=127.0.0.1:%d", port)}})
 }
 

@@ -22,6 +22,6 @@
 // more of how Machines are held. A table of what was lost ends them, with how soon endpoints were published. At last managers leave for good.
 //
 // Cluster API's programs listen on all interfaces and at ports that nobody can choose: the test runs itself again in a network
-// namespace that leads nowhere. It needs root, bin/kube, bin/capi and bin/clusterctl (make test-capi), which is why it is a module of
+// namespace that leads nowhere. It needs root, bin/kube, bin/capi and bin/clusterctl (make test-long PART=capi), which is why it is a module of
 // its own.
 package capi

@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package capi_test
 
 import (
@@ -5,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -105,7 +106,7 @@ func startHub(t testing.TB, name, state string) *hub {
 	t.Helper()
 	h := &hub{
 		t: t, life: t, ControlPlane: kubetest.Start(t, testkit.Options{Name: name}), scheme: runtime.NewScheme(),
-		state: state, program: build(t, "cmd/fairlead"), proxies: map[string]*testkit.Process{},
+		state: state, program: kubetest.Build(t, "cmd/fairlead"), proxies: map[string]*testkit.Process{},
 	}
 	for _, add := range []func(*runtime.Scheme) error{
 		clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme, controlplanev1.AddToScheme, capiv1.AddToScheme,
@@ -184,18 +185,6 @@ func keep(ctx context.Context, t testing.TB, p *testkit.Process) {
 			return
 		}
 	}
-}
-
-// build builds a program, for what is in bin may be older than what is tested. What it is built of must be there: there is no network here.
-func build(t testing.TB, program string) string {
-	t.Helper()
-	out := filepath.Join(t.TempDir(), filepath.Base(program))
-	build := exec.Command("go", "build", "-o", out, "./"+program)
-	build.Dir = root(t)
-	if b, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building %s: %v\n%s", program, err, b)
-	}
-	return out
 }
 
 // root is the folder of the main module.

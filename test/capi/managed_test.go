@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package capi_test
 
 import (
@@ -30,7 +32,7 @@ func managedControlPlanes(h *hub) {
 	if err := testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests); err != nil {
 		h.t.Fatal(err)
 	}
-	kubetest.StartProcess(h.t, testkit.Command{Name: "fks-provider", Path: build(h.t, "examples/fks-provider"), Args: []string{
+	kubetest.StartProcess(h.t, testkit.Command{Name: "fks-provider", Path: kubetest.Build(h.t, "examples/fks-provider"), Args: []string{
 		"--kubeconfig=" + h.account("fks-provider-system", "fks-provider"), "--addresses=127.81.0.0/24", "--file=" + filepath.Join(h.t.TempDir(), "fks.json"),
 	}})
 	h.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})

@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package capi_test
 
 import (
@@ -37,7 +39,7 @@ const fooCloud = "127.0.0.1:9500"
 // startFooCloud starts the one that foo-providers speak to.
 func startFooCloud(t testing.TB) {
 	t.Helper()
-	kubetest.StartProcess(t, testkit.Command{Name: "the Foo cloud", Path: build(t, "examples/foo-provider"), Args: []string{
+	kubetest.StartProcess(t, testkit.Command{Name: "the Foo cloud", Path: kubetest.Build(t, "examples/foo-provider"), Args: []string{
 		"--serve=" + fooCloud, "--addresses=127.80.0.0/24", "--apply-delay=" + applyDelay.String(),
 	}})
 }
@@ -48,7 +50,7 @@ func (h *hub) startFooProvider() {
 	if err := testkit.Create(h.t.Context(), h.RESTConfig(), fooconfig.Manifests); err != nil {
 		h.t.Fatal(err)
 	}
-	kubetest.StartProcess(h.t, testkit.Command{Name: "foo-provider", Path: build(h.t, "examples/foo-provider"), Args: []string{
+	kubetest.StartProcess(h.t, testkit.Command{Name: "foo-provider", Path: kubetest.Build(h.t, "examples/foo-provider"), Args: []string{
 		"--kubeconfig=" + h.account("foo-provider-system", "foo-provider"), "--webhook=http://" + fooCloud,
 	}})
 }

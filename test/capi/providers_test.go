@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package capi_test
 
 import (
@@ -76,7 +78,7 @@ func (h *hub) installKinds(dir string) {
 	h.t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
 	if err != nil || len(files) == 0 {
-		h.t.Fatalf("Cluster API is not built; run `make test-capi` (%v)", err)
+		h.t.Fatalf("Cluster API is not built; run `make capi clusterctl` (%v)", err)
 	}
 	var kinds []schema.GroupKind
 	for _, file := range files {

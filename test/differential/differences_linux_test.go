@@ -1,3 +1,5 @@
+//go:build long
+
 package differential_test
 
 // What hollow nodes do otherwise than kube-proxy, and why. hack/kube/hollow/doc.go says it to who uses them.

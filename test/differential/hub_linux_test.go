@@ -1,3 +1,5 @@
+//go:build long
+
 package differential_test
 
 import (
@@ -6,7 +8,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -111,26 +112,10 @@ func (c *cluster) metrics() string {
 	return netip.AddrPortFrom(netip.AddrFrom4(a), metricsPort).String()
 }
 
-// fairlead builds the program: bin/fairlead may be older than what is tested.
-func fairlead(t testing.TB) string {
-	t.Helper()
-	root, err := testkit.ModuleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out := filepath.Join(t.TempDir(), "fairlead")
-	build := exec.Command("go", "build", "-o", out, "./cmd/fairlead")
-	build.Dir = root
-	if b, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building fairlead: %v\n%s", err, b)
-	}
-	return out
-}
-
 // startFairlead starts a manager in the hub and an agent in the tenant's cluster, each with its own rights.
 func startFairlead(t testing.TB, hub, tenant *cluster) {
 	t.Helper()
-	program := fairlead(t)
+	program := kubetest.Build(t, "cmd/fairlead")
 	if err := errors.Join(crd.Install(t.Context(), hub.RESTConfig()), rbac.InstallHub(t.Context(), hub.RESTConfig()),
 		rbac.InstallTenant(t.Context(), tenant.RESTConfig())); err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build long
+
 package e2e
 
 import (
@@ -12,6 +14,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/demo"
 	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/internal/testkit/kubetest"
 )
 
 // page is what a person has read, and can be waited for.
@@ -49,7 +52,7 @@ func TestKeys(t *testing.T) {
 	out := &page{}
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	self := build(ctx, t)
+	self := kubetest.Build(t, "cmd/fairlead")
 	go func() { ended <- demo.Run(running, demo.Options{Self: self, Keys: keys, Out: out}) }()
 	defer func() {
 		stop()

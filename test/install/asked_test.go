@@ -1,3 +1,5 @@
+//go:build long
+
 package install_test
 
 import (
@@ -166,7 +168,7 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 		return
 	}
 	if old != table {
-		t.Errorf("%s is not what is shown; run go test ./test/install -update. It should say:\n%s", page, table)
+		t.Errorf("%s is not what is shown; run go test -tags long ./test/install -update. It should say:\n%s", page, table)
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build long
+
 package limits_test
 
 import (
@@ -7,8 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -44,20 +44,8 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (code int, err error) {
-	dir, err := os.MkdirTemp("", "fairlead-limits-")
-	if err != nil {
+	if program, err = testkit.Build(context.Background(), "cmd/fairlead"); err != nil {
 		return 1, err
-	}
-	defer os.RemoveAll(dir)
-	root, err := testkit.ModuleRoot()
-	if err != nil {
-		return 1, err
-	}
-	program = filepath.Join(dir, "fairlead") // bin/fairlead may be older than what is tested
-	build := exec.Command("go", "build", "-o", program, "./cmd/fairlead")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		return 1, fmt.Errorf("building fairlead: %w\n%s", err, out)
 	}
 	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
 	return m.Run(), nil

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os/exec"
-	"path"
 	"path/filepath"
 	"strconv"
 	"testing"
@@ -134,25 +132,15 @@ func (h *hub) kubeconfig(t *testing.T, namespace, name string) string {
 // startManager runs the manager under its own identity until the test ends.
 func (h *hub) startManager(t *testing.T) {
 	t.Helper()
-	h.manager = kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: build(t, "cmd/fairlead"), Args: []string{
+	h.manager = kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: kubetest.Build(t, "cmd/fairlead"), Args: []string{
 		"manager", "--kubeconfig", h.kubeconfig(t, v1alpha1.SystemNamespace, "fairlead-manager"), "--leader-elect=false",
 	}})
-}
-
-// build builds a program, and returns its file.
-func build(t *testing.T, name string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), path.Base(name))
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", file, "fairlead.dev/fairlead/"+name).CombinedOutput(); err != nil {
-		t.Fatalf("building %s: %v\n%s", name, err, out)
-	}
-	return file
 }
 
 // fooProgram starts foo-provider as two processes: the cloud, whose control address it returns, and the controller.
 func (h *hub) fooProgram(t *testing.T) (control string, controller *testkit.Process) {
 	t.Helper()
-	file := build(t, "examples/foo-provider")
+	file := kubetest.Build(t, "examples/foo-provider")
 	serve, control := h.at(198, 9090), h.at(198, 9091)
 	kubetest.StartProcess(t, testkit.Command{Name: "the Foo cloud", Path: file, Args: []string{
 		"--serve", serve, "--control", control, "--addresses", netip.PrefixFrom(h.host(200), 29).String(), "--apply-delay", "1s",
@@ -165,7 +153,7 @@ func (h *hub) fooProgram(t *testing.T) (control string, controller *testkit.Proc
 // fksProgram starts fks-provider.
 func (h *hub) fksProgram(t *testing.T) *testkit.Process {
 	t.Helper()
-	return kubetest.StartProcess(t, testkit.Command{Name: "fks-provider", Path: build(t, "examples/fks-provider"), Args: []string{
+	return kubetest.StartProcess(t, testkit.Command{Name: "fks-provider", Path: kubetest.Build(t, "examples/fks-provider"), Args: []string{
 		"--kubeconfig", h.fks, "--addresses", netip.PrefixFrom(h.host(160), 27).String(), "--file", filepath.Join(t.TempDir(), "fks.json"),
 	}})
 }

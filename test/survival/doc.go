@@ -1,5 +1,6 @@
 // Package survival breaks a fleet of real processes on purpose, while its traffic is judged.
 //
+//	TestHubOutage  one scenario on the fleet of TestInKernel, for make test-e2e
 //	TestInKernel   a fleet in network namespaces, data plane nftables
 //	TestInProcess  a fleet on loopback, data plane builtin, with proxies of the test's own that it can cut off from the hub
 //

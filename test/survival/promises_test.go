@@ -35,11 +35,12 @@ func TestPromisesNameTests(t *testing.T) {
 			t.Errorf("docs/%s: %s", page, problem)
 		}
 	}
-	for kind, scenarios := range map[string][]scenario{"TestInKernel": inKernel, "TestInProcess": inProcess} {
-		for _, s := range scenarios {
-			if name := fmt.Sprintf("`%s/%s` in `test/survival`", kind, s.name); !strings.Contains(string(text), name) {
-				t.Errorf("docs/reliability.md has no promise that %s holds", name)
-			}
+	// The scenarios are behind a build tag, so read their names from the source.
+	source, err := os.ReadFile("survival_test.go")
+	must(t, err)
+	for _, match := range regexp.MustCompile(`name: "(.+?)"`).FindAllStringSubmatch(string(source), -1) {
+		if !strings.Contains(string(text), "/"+match[1]+"` in `test/survival`") {
+			t.Errorf("docs/reliability.md does not name scenario %s", match[1])
 		}
 	}
 }
@@ -127,4 +128,12 @@ func testsOf(root fs.FS, folder string) (tests, literals map[string]bool, err er
 		})
 	}
 	return tests, literals, errors.Join(errs...)
+}
+
+// must ends the test on an error.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -1,3 +1,5 @@
+//go:build long
+
 package survival
 
 import (
@@ -12,7 +14,6 @@ var inKernel = []scenario{
 	{name: "BlindProxy", run: blindProxy},
 	{name: "HangingNode", run: hangingNode},
 	{name: "LeaderOverlap", run: leaderOverlap},
-	{name: "HubAway", run: hubAway},
 	{name: "KilledParts", run: killedParts, kills: true},
 	{name: "HubRestored", run: hubRestored},
 	{name: "HubReplaced", run: hubReplaced},

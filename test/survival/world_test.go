@@ -1,3 +1,5 @@
+//go:build e2e || long
+
 package survival
 
 import (
@@ -5,14 +7,13 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/internal/fleet"
 	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/internal/testkit/kubetest"
 	"fairlead.dev/fairlead/internal/traffic"
 )
 
@@ -87,16 +88,8 @@ func survive(t *testing.T, options fleet.Options, scenarios []scenario) {
 
 func startWorld(t *testing.T, o fleet.Options) *world {
 	t.Helper()
-	w := &world{self: filepath.Join(t.TempDir(), "fairlead")}
-	root, err := testkit.ModuleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", w.self, "./cmd/fairlead")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building fairlead: %s\n%s", err, out)
-	}
+	w := &world{self: kubetest.Build(t, "cmd/fairlead")}
+	var err error
 	o.Self, o.Tenants, o.Say = w.self, 2, func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }
 	w.Fleet, err = fleet.Start(t.Context(), o)
 	t.Cleanup(func() {
@@ -245,14 +238,6 @@ func throughout(t *testing.T, long time.Duration, what string, f func(context.Co
 		case <-t.Context().Done():
 			t.Fatal(context.Cause(t.Context()))
 		}
-	}
-}
-
-// must ends the test on an error.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

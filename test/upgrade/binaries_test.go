@@ -1,3 +1,5 @@
+//go:build long
+
 package upgrade
 
 import (
@@ -9,6 +11,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/internal/testkit/kubetest"
 )
 
 // fromEnv names a commit to upgrade from instead of the baseline.
@@ -39,9 +42,7 @@ func binaries(t *testing.T) (commit, before, now string) {
 			t.Fatal(err)
 		}
 	}
-	now = filepath.Join(t.TempDir(), "fairlead")
-	mustRun(t, root, "go", "build", "-o", now, "./cmd/fairlead")
-	return commit, before, now
+	return commit, before, kubetest.Build(t, "cmd/fairlead")
 }
 
 // candidates are the commits that may be upgraded from, the newest first.

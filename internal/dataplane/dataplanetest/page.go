@@ -28,7 +28,7 @@ func (p Page) check(t *testing.T, factories []Factory, all []flow, results map[s
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf("%s is not what passed; rewrite it with: go test ./internal/dataplane/dataplanetest -update\nwant:\n%s", p.Path, want)
+		t.Errorf("%s is not what passed; rewrite it with: go test -tags e2e ./internal/dataplane/dataplanetest -update\nwant:\n%s", p.Path, want)
 	}
 }
 
@@ -98,7 +98,7 @@ const tail = `
 1. Make a folder in ` + "`internal/dataplane/`" + ` with a type that is a ` + "`dataplane.Dataplane`" + `; the interface's comments are the contract. It may
    import the model (` + "`internal/lb`" + `), never Kubernetes. Let ` + "`Check`" + ` name what a field asks for and it can't do.
 2. Add it to the table in ` + "`internal/dataplane/dataplanetest/dataplanes_test.go`" + `, with the limits that no field asks about, and run, as root,
-   ` + "`go test ./internal/dataplane/dataplanetest -run Dataplanes/NAME`" + ` until it passes; ` + "`-run Dataplanes/NAME/FLOW`" + ` runs one flow.
+   ` + "`go test -tags e2e ./internal/dataplane/dataplanetest -run Dataplanes/NAME`" + ` until it passes; ` + "`-run Dataplanes/NAME/FLOW`" + ` runs one flow.
 3. Add its line to ` + "`internal/app/registry.go`" + `.
-4. Rewrite this page: ` + "`go test ./internal/dataplane/dataplanetest -update`" + `.
+4. Rewrite this page: ` + "`go test -tags e2e ./internal/dataplane/dataplanetest -update`" + `.
 `

@@ -83,3 +83,13 @@ func Eventually(t testing.TB, d time.Duration, what string, f func(context.Conte
 		t.Fatal(err)
 	}
 }
+
+// Build returns the path of an up-to-date program of this module. See testkit.Build.
+func Build(t testing.TB, pkg string) string {
+	t.Helper()
+	path, err := testkit.Build(t.Context(), pkg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}

@@ -1,0 +1,106 @@
+#!/usr/bin/env bash
+# Usage: [PART="name ..."] [RUN=pattern] hack/test.sh unit|e2e|long
+# Runs one test tier and prints its slowest packages. See docs/testing.md.
+set -uo pipefail
+cd "$(dirname "$0")/.."
+export CGO_ENABLED=0
+tier=$1 PART=${PART:-} RUN=${RUN:-}
+
+unit() {
+  # These tests mostly wait, so run more of them than there are cores and start the slowest first.
+  gotest . -p 4 -parallel 8 ./internal/controller ./internal/agent ./test/providers ./...
+  gotest hack/kube ./...
+}
+
+# Parts run one after the other, each with the machine to itself. The columns are the name, the
+# prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
+e2e() {
+  part dataplane "nft conntrack" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} internal/{fleet,testkit/netns}
+  part demo "build kube" test/e2e
+  part outage "build kube nft" test/survival
+  part capi "build kube capi nft" test/capi
+  race internal/{lb,health,traffic,dataplane/builtin}
+}
+
+long() {
+  part faults "build kube nft" test/survival
+  part limits "build kube" test/limits
+  part upgrade "build kube nft" test/upgrade
+  part capi "build kube capi clusterctl nft" test/capi
+  part demo "build kube nft" test/e2e
+  part install "build kube metallb nft conntrack" test/{install,differential}
+  part simulation "" internal/simulation
+  # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
+  race internal/{resolve,dataplane/nftables}
+}
+
+# gotest MODULE ARGS... runs go test. Results are never cached, because the cache does not track
+# the programs that tests start. make check runs vet.
+gotest() {
+  go -C "$1" test -count=1 -vet=off -timeout 45m "${@:2}" 2>&1 |
+    sed -u '/\[no test files\]$/d' | tee -a "$log" || status=1
+}
+
+# tagged FILE... lists the files that have the build tag of this tier.
+tagged() {
+  local tag='e2e( &&.*)?'
+  [[ $tier == long ]] && tag='.*\blong\b.*'
+  grep -lE "^//go:build $tag\$" "$@"
+}
+
+selected() {
+  parts+=" $1"
+  [[ -z $PART || " $PART " == *" $1 "* ]]
+}
+
+prepare() {
+  local need
+  for need; do
+    if grep -q "^$need:" Makefile; then make -s "$need"; else hack/deps.sh "$need"; fi || exit
+  done
+}
+
+# part NAME PREREQUISITES DIR... runs the tests of this tier that match RUN. It finds them in the
+# source, so that it neither repeats the tests of another tier nor builds anything it does not need.
+part() {
+  listed+=" ${*:3}"
+  selected "$1" || return
+  local dir names top=${RUN%%/*}
+  for dir in "${@:3}"; do
+    names=$(tagged "$dir"/*_test.go | xargs -r sed -nE 's/^func (Test\w+)\(\w+ \*testing\.T\).*/\1/p' |
+      grep -E -- "$top" | paste -sd'|')
+    [[ $names ]] || continue
+    prepare $2
+    gotest "$dir" -v -tags "$tier" -parallel 4 -run "^($names)\$${RUN#"$top"}" .
+  done
+}
+
+# race DIR... runs all tests of these packages under the race detector. RUN alone does not select it.
+race() {
+  selected race && [[ -z $RUN || $PART ]] || return
+  prepare gcc nft conntrack
+  CGO_ENABLED=1 gotest . -v -race -tags e2e -run "$RUN" "${@/#/./}"
+}
+
+fail() {
+  echo "$*" >&2
+  status=1
+}
+
+log=$(mktemp) status=0 parts= listed=
+trap 'rm -f "$log"' EXIT
+"$tier"
+
+printf '\nSlowest packages (%d s in total):\n' "$SECONDS"
+awk '/^(ok  |FAIL)\t/ && $3 ~ /s$/ {printf "%7.1f s  %s\n", $3, $2}' "$log" | sort -rn | head
+grep -aE $'^( *--- FAIL|FAIL\t)' "$log"
+if [[ $tier != unit ]]; then
+  for name in $PART; do
+    [[ "$parts " == *" $name "* ]] || fail "unknown part $name; the parts are:$parts"
+  done
+  for dir in $(tagged -r --include='*_test.go' | xargs dirname | sort -u); do
+    [[ "$listed " == *" $dir "* ]] || fail "$dir has $tier tests but is in no part; add it to $0"
+  done
+  ((status)) || grep -aqE $'^ok  \t.*s$' "$log" || fail "no $tier test matches RUN=$RUN"
+fi
+exit "$status"

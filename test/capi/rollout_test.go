@@ -1,0 +1,10 @@
+//go:build e2e
+
+package capi_test
+
+import "testing"
+
+// TestRolloutLosesNoRequests upgrades a control plane of three Machines behind an nftables proxy.
+func TestRolloutLosesNoRequests(t *testing.T) {
+	world{1, dataPlanes[1], held}.start(newHub(t)).told(stories[0])
+}

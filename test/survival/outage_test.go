@@ -1,0 +1,13 @@
+//go:build e2e
+
+package survival
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/internal/fleet"
+)
+
+func TestHubOutage(t *testing.T) {
+	survive(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, []scenario{{name: "HubAway", run: hubAway}})
+}
