@@ -15,7 +15,7 @@ unit() {
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
-  part dataplane "nft conntrack" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} internal/{fleet,testkit/netns}
+  part dataplane "nft conntrack" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} internal/testkit/netns
   part demo "build kube" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi

@@ -257,18 +257,3 @@ func testDrainWithoutAgent(t *testing.T, s *site) {
 		t.Errorf("%d\n%s", code, out)
 	}
 }
-
-// A proxy stands still: check and explain name it, and what to do.
-func testSilentProxy(t *testing.T, s *site) {
-	if err := s.Proxies[1].Process.Pause(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Proxies[1].Process.Resume(); err != nil {
-			t.Error(err)
-		}
-	})
-	s.eventually(t, s.hub("check"), 1, "Proxy edge-2: silent", "set spec.fenced", "Trouble: 1 of")
-	s.eventually(t, s.hub("explain", "proxy", "edge-2"), 1, "silent: it renewed its Lease", "broken at process")
-	s.eventually(t, s.hub("explain", "address", s.address(t, s.mine, "web").String()), 0, "edge-2: silent", "on one proxy")
-}

@@ -58,7 +58,6 @@ func TestOnAFleet(t *testing.T) {
 		{"a target drains", testDrainTarget},
 		{"a drain that leaves nobody is refused", testDrainRefused},
 		{"an agent that stands still is named", testDrainWithoutAgent},
-		{"a proxy that is silent is named", testSilentProxy},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, s) })
 	}

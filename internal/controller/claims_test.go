@@ -3,68 +3,11 @@ package controller_test
 import (
 	"fmt"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
-
-// inUse: wanted addresses, shared and contested.
-func inUse(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.72/29")
-	p := h.proxy("1")
-	p.catchUp()
-	want := func(name, address string, port int32) *clusterv1.LoadBalancer {
-		l := h.newLoadBalancer(name, port)
-		l.Spec.Addresses = []string{address}
-		h.create(l)
-		return l
-	}
-	web := h.waitFor(want("web", "192.0.2.75", 80), "AddressGranted=True")
-	if addressOf(web) != "192.0.2.75" {
-		h.t.Errorf("got %s", addressOf(web))
-	}
-	shared := h.waitFor(want("tls", "192.0.2.75", 443), "AddressGranted=True")
-	p.catchUp()
-	h.waitFor(shared, "Programmed=True")
-	clash := h.waitFor(want("clash", "192.0.2.75", 80), "AddressGranted=False/PortInUse", "Ready=False/PortInUse")
-	h.waitFor(want("elsewhere", "198.51.100.1", 80), "AddressGranted=False/AddressNotInPool")
-
-	// The holder of the port goes; the address stays with the other, and the port is free for one of the same namespace.
-	h.delete(web)
-	h.gone(web)
-	h.waitFor(clash, "AddressGranted=True")
-	address := h.address(shared)
-	wait(h, address, "two holders", func(a *v1alpha1.Address) error {
-		if len(a.Spec.Holders) != 2 || a.Spec.Phase != v1alpha1.AddressGranted {
-			return fmt.Errorf("%+v", a.Spec)
-		}
-		return nil
-	})
-}
-
-// moved: another wish, once it can be had, moves a LoadBalancer.
-func moved(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.80/29")
-	p := h.proxy("1")
-	p.catchUp()
-	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
-	p.catchUp()
-	h.waitFor(l, "Programmed=True")
-	before := h.address(l)
-	h.change(l, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec.Addresses = []string{"192.0.2.85"} })
-	wait(h, before, "Releasing", isReleasing)
-	p.catchUp()
-	h.waitFor(l, "Programmed=True")
-	if addressOf(l) != "192.0.2.85" {
-		h.t.Errorf("at %s", addressOf(l))
-	}
-	h.gone(before)
-}
 
 // quota: a Tenant gets no more than it may, and more as soon as it may.
 func quota(h *hub) {

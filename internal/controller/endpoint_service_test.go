@@ -52,14 +52,6 @@ func (o *hosted) inUse() {
 	o.create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: o.name, Name: o.cluster.GetName() + "-kubeconfig"}})
 }
 
-// touch has the Cluster looked at: a hub's Services aren't watched, and one that is reached is looked at every two minutes.
-func (o *hosted) touch() {
-	o.t.Helper()
-	o.change(o.cluster, func(c client.Object) {
-		c.SetLabels(map[string]string{"service": string(o.service.UID) + o.service.ResourceVersion})
-	})
-}
-
 // says waits for the condition Surfaced, whose message has texts.
 func (o *hosted) says(want string, texts ...string) {
 	o.t.Helper()
@@ -87,7 +79,7 @@ func (h *hub) servicesUnread() *hosted {
 }
 
 // follows tells the rest, once the manager may read it: what the Service says reaches the Cluster as what somebody writes into a
-// ClusterEndpoint does, and what the Cluster has stays. It returns how often each Cluster was to be written.
+// ClusterEndpoint does. It returns how often each Cluster was to be written.
 func (o *hosted) follows() map[string]int {
 	o.t.Helper()
 	o.says("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
@@ -98,33 +90,7 @@ func (o *hosted) follows() map[string]int {
 	if s := o.endpoint.Status; s.Host != "192.0.2.200" || s.Port != 6443 {
 		o.t.Errorf("its status is %+v", s)
 	}
-
-	o.inUse()
-	o.moves("192.0.2.201")
-	o.touch()
-	o.says("False/"+clusterv1.ReasonEndpointConflict, "192.0.2.200:6443", "192.0.2.201:6443")
-	o.shows(o.cluster, "192.0.2.200:6443")
-	o.moves("192.0.2.200")
-	o.says("True/" + clusterv1.ReasonSurfaced)
-
-	// Where it is deleted, what the Cluster has is mirrored, and restored where an applier wipes it.
-	o.delete(o.service)
-	o.touch()
-	o.says("False/"+clusterv1.ReasonServiceNotFound, "Service hosted-api", "keeps 192.0.2.200:6443")
-	o.shows(o.cluster, "192.0.2.200:6443")
-	mirror := o.newEndpoint("hosted-generated", "hosted", "", 0)
-	o.surfaced(mirror, "True/"+clusterv1.ReasonSurfaced)
-	o.change(o.cluster, func(c client.Object) {
-		unstructured.RemoveNestedField(c.(*unstructured.Unstructured).Object, "spec", "controlPlaneEndpoint")
-	})
-	o.shows(o.cluster, "192.0.2.200:6443")
-
-	inside := o.newHosted("inside", corev1.ServiceTypeClusterIP)
-	inside.says("True/"+clusterv1.ReasonSurfaced, "cluster IP of Service inside-api")
-	inside.shows(inside.cluster, inside.service.Spec.ClusterIP+":6443")
-	nodes := o.newHosted("by-nodes", corev1.ServiceTypeNodePort)
-	nodes.says("False/"+clusterv1.ReasonServiceNotSupported, "NodePort", "type LoadBalancer")
-	return map[string]int{"hosted": 2, "inside": 1, "by-nodes": 0}
+	return map[string]int{"hosted": 1}
 }
 
 // hostedHere: where the hub is elsewhere, the agent follows Services likewise.

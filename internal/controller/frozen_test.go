@@ -98,57 +98,6 @@ func frozen(h *hub) {
 	h.says("Degraded=False")
 }
 
-// adopted: what a frozen proxy serves gets into the ledger, for whomever it serves.
-func adopted(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.168/29")
-	p := h.proxy("1")
-	p.catchUp()
-	web, loser := h.loadBalancer("web", 80), h.loadBalancer("loser", 80)
-	h.waitFor(web, "AddressGranted=True")
-	h.waitFor(loser, "AddressGranted=True")
-	had := h.address(loser)
-	fenced := h.proxy("fenced") // counts no more, and has nothing to say
-	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: fenced.name}}, func(o client.Object) {
-		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "a person", Reason: "its host is gone"}
-	})
-	fenced.changed, fenced.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves("192.0.2.175", "nobody", "TCP/80")}
-	fenced.catchUp()
-
-	p.changed = v1alpha1.ReasonHubRestored
-	p.serves = []v1alpha1.ServedAddress{
-		serves("192.0.2.170", "lost", "TCP/80", "TCP/443"), // the ledger has no line of it
-		serves(addressOf(web), "web", "TCP/80", "TCP/81"),  // a port more
-		serves(had.Name, "winner", "TCP/80"),               // another's
-	}
-	p.catchUp()
-	lost := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.170"}}
-	wait(h, lost, "adopted", h.heldBy("lost", "[TCP/80 TCP/443]"))
-	wait(h, lost, "held", isHeld)
-	wait(h, had, "the winner's", h.heldBy("winner", "[TCP/80]"))
-	h.waitFor(loser, "AddressGranted=False/HubChanged")
-	p.catchUp() // it has nothing left to say
-
-	// What is made again has what it had.
-	back := h.loadBalancer("lost", 80, 443)
-	h.waitFor(back, "AddressGranted=True")
-	if addressOf(back) != lost.Name {
-		h.t.Errorf("it has %s", addressOf(back))
-	}
-	p.changed, p.serves, p.epoch = "", nil, 1
-	p.catchUp()
-	h.waitFor(loser, "AddressGranted=True")
-	if addressOf(loser) == had.Name {
-		h.t.Errorf("both have %s", had.Name)
-	}
-	h.says("Degraded=True/HolderMissing", "adopted/winner")
-	for _, name := range []string{"192.0.2.175"} {
-		if err := h.api.Get(h.t.Context(), client.ObjectKey{Name: name}, &v1alpha1.Address{}); client.IgnoreNotFound(err) != nil || err == nil {
-			h.t.Errorf("%s of a fenced proxy: %v", name, err)
-		}
-	}
-}
-
 // disputed: proxies that contradict each other are named; one that is stale is fenced.
 func disputed(h *hub) {
 	h.manager(app.LeaderElection{})

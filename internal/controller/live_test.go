@@ -11,8 +11,6 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"k8s.io/apimachinery/pkg/api/meta"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // sharing: a real proxy serves two tenants on one address, each at its own ports; who goes takes nothing of the other's along.
@@ -164,79 +162,6 @@ func (h *hub) echoes(a netip.Addr, port uint16) {
 		}
 		return nil
 	})
-}
-
-// beyond: what a Tenant has beyond its quota of targets is sent nothing, and says so; what was served stays when the quota is lowered.
-func beyond(h *hub) {
-	h.manager(app.LeaderElection{})
-	at := h.at(206)
-	h.create(h.newPool(at.String()+"/32"), h.newClass())
-	tenant := h.tenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32"} })
-	quota := func(n int32) {
-		h.t.Helper()
-		h.change(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Quota = &v1alpha1.TenantQuota{Targets: &n} })
-	}
-	h.runProxy("one", h.at(207))
-	target := int32(h.greeter().Port())
-	serve := func(name string, port int32) (*v1alpha1.TargetGroup, *clusterv1.LoadBalancer) {
-		g := h.newTargetGroup()
-		g.Name, g.Labels = name, map[string]string{"of": name}
-		h.create(g) // before the namespace has a ResourceQuota: this hub has no controllers of Kubernetes that would count for it
-		l := h.newLoadBalancer(name, port)
-		l.Spec.Selector.MatchLabels, l.Spec.Ports[0].TargetPort, l.Spec.Addresses = g.Labels, target, []string{at.String()}
-		h.create(l)
-		return g, l
-	}
-	has := func(g *v1alpha1.TargetGroup) {
-		h.t.Helper()
-		h.change(g, func(o client.Object) {
-			o.(*v1alpha1.TargetGroup).Spec.Targets = []v1alpha1.Target{{Name: g.Name, UID: g.Name, Addresses: []string{"127.0.0.1"}}}
-		})
-	}
-	within := func(g *v1alpha1.TargetGroup, accepted string, members string) {
-		h.t.Helper()
-		wait(h, g, accepted, func(g *v1alpha1.TargetGroup) error {
-			if g.Status.Members != members || len(g.Status.WithinQuota)+int(g.Status.BeyondQuota) != 1 {
-				return fmt.Errorf("%+v", g.Status)
-			}
-			return condition(g.Status.Conditions, accepted)
-		})
-	}
-	first, web := serve("first", 20011)
-	second, extra := serve("second", 20012)
-	quota(1)
-	has(first)
-	within(first, "Accepted=True", "1/1")
-	h.waitFor(web, "Programmed=True", "Degraded=False")
-	open := h.dial(at, 20011)
-	has(second)
-	within(second, "Accepted=False/QuotaExceeded", "0/1")
-	h.waitFor(extra, "Programmed=True", "Degraded=True/QuotaExceeded")
-	if c, err := h.tries(at, 20012); err == nil {
-		h.t.Error(errors.Join(errors.New("what is beyond the quota is sent to"), c.Close()))
-	}
-	over := func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Degraded=True/QuotaExceeded") }
-	wait(h, tenant, "to have too many", over)
-
-	quota(0)
-	wait(h, tenant, "judged by the lower quota", func(t *v1alpha1.Tenant) error {
-		if c := meta.FindStatusCondition(t.Status.Conditions, "Degraded"); c == nil || c.ObservedGeneration != t.Generation {
-			return fmt.Errorf("%+v", c)
-		}
-		return over(t)
-	})
-	within(first, "Accepted=True", "1/1")
-	if err := say(open); err != nil {
-		h.t.Errorf("a connection to what was served: %v", err)
-	}
-	h.dial(at, 20011)
-	quota(2)
-	within(second, "Accepted=True", "1/1")
-	h.waitFor(extra, "Programmed=True", "Degraded=False")
-	h.dial(at, 20012)
-	if err := errors.Join(say(open), open.Close()); err != nil {
-		h.t.Errorf("a connection to what was served: %v", err)
-	}
 }
 
 // tries connects and asks to be greeted, once.

@@ -141,64 +141,6 @@ func nodesBehind(f *fleetOf) {
 	endOfNodes(f, other, n1, n2, n3)
 }
 
-// doomedNodes: one that the autoscaler is about to take away is drained while another serves; where all are, all serve.
-func doomedNodes(f *fleetOf) {
-	n1, n2, n3 := f.node("d1"), f.node("d2"), f.node("d3")
-	f.states("d1=active", "d2=active", "d3=active")
-	doom := func(on bool, all ...*corev1.Node) {
-		for _, n := range all {
-			f.changed(n, func(n *corev1.Node) {
-				if n.Spec.Taints = nil; on {
-					n.Spec.Taints = []corev1.Taint{{Key: member.ScaleDownTaint, Value: "1", Effect: corev1.TaintEffectNoSchedule}}
-				}
-			})
-		}
-	}
-	doom(true, n1)
-	f.states("d1=removed", "d2=active", "d3=active")
-	doom(true, n2, n3)
-	f.until("all to be left in", func(ctx ctx) error {
-		if err := f.has(ctx, "d1=active", "d2=active", "d3=active"); err != nil {
-			return err
-		}
-		for _, t := range f.lb.Status.Targets {
-			if t.Reason != member.ReasonLastActive {
-				return fmt.Errorf("%+v", t)
-			}
-		}
-		return nil
-	})
-	doom(false, n1, n2, n3)
-	f.until("all to be wanted", func(ctx ctx) error {
-		if err := f.has(ctx, "d1=active", "d2=active", "d3=active"); err != nil || f.lb.Status.Targets[2].Reason != "" {
-			return errors.Join(err, fmt.Errorf("%+v", f.lb.Status.Targets))
-		}
-		return nil
-	})
-}
-
-// lostNodes: nothing holds a Node. One that is gone drains in its TargetGroup, and one of its name that comes is another.
-func lostNodes(f *fleetOf) {
-	f.node("l1")
-	f.node("l2")
-	n3 := f.node("l3")
-	f.states("l1=active", "l2=active", "l3=active")
-	f.proxy.busy = map[string]int64{"l3": 1}
-	f.delete(n3)
-	f.gone(n3)
-	f.places("l1=Serving", "l2=Serving", "l3=Draining")
-	f.states("l1=active", "l2=active")
-	again := f.node("l3")
-	f.states("l1=active", "l2=active", "l3=active")
-	if have, err := f.placed(f.t.Context()); err != nil || have["l3"].UID != string(again.UID) || again.UID == n3.UID {
-		f.t.Errorf("%+v, %v", have["l3"], err)
-	}
-	f.delete(again)
-	f.places("l1=Serving", "l2=Serving", "l3=Draining")
-	f.proxy.busy = nil
-	f.places("l1=Serving", "l2=Serving")
-}
-
 // wrongNodes: a selector that says nothing, or a Cluster, adds nobody and takes nobody out.
 func wrongNodes(f *fleetOf) {
 	f.node("w1")

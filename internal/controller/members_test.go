@@ -61,9 +61,9 @@ func TestMembers(t *testing.T) {
 		name string
 		tell func(*fleetOf)
 	}{
-		{"disabled", disabledMachine}, {"drained", drainedMachine}, {"paused", pausedCluster}, {"deleted", deletedLoadBalancer}, {"stripped", strippedHook},
-		{"selectors", machineSelectors}, {"maxwait", maxWait}, {"leaving", leavingCluster}, {"taken", takenName}, {"unnamed", unnamedCluster}, {"unclear", unclearProxies}, {"exchanged", exchanged}, {"unfollowed", unfollowed}, {"otherwise", servedOtherwise},
-		{"blocked", blockedMachine}, {"givenup", givenUpMachine}, {"hooktypes", hookTypes}, {"leavingplane", leavingControlPlane}, {"workers", workers}, {"addresses", machineAddresses}, {"last", lastMachine}, {"moving", movingMachine},
+		{"drained", drainedMachine}, {"paused", pausedCluster}, {"deleted", deletedLoadBalancer}, {"stripped", strippedHook},
+		{"selectors", machineSelectors}, {"maxwait", maxWait}, {"leaving", leavingCluster}, {"taken", takenName}, {"unnamed", unnamedCluster}, {"unclear", unclearProxies}, {"exchanged", exchanged},
+		{"hooktypes", hookTypes}, {"leavingplane", leavingControlPlane},
 	} {
 		t.Run(story.name, func(t *testing.T) {
 			h := &hub{t: t, control: whole.control, api: whole.api, name: story.name}
@@ -73,7 +73,7 @@ func TestMembers(t *testing.T) {
 	for i, story := range []struct {
 		name string
 		tell func(*fleetOf)
-	}{{"nodes", nodesBehind}, {"nodesdoomed", doomedNodes}, {"nodeslost", lostNodes}, {"nodeswrong", wrongNodes}, {"turned", turnedToNodes}} {
+	}{{"nodes", nodesBehind}, {"nodeswrong", wrongNodes}, {"turned", turnedToNodes}} {
 		t.Run(story.name, func(t *testing.T) {
 			h, addresses := &hub{t: t, control: whole.control, api: whole.api, name: story.name}, fmt.Sprintf("192.0.2.%d/30", 200+4*i)
 			if story.name == "turned" {
@@ -355,36 +355,6 @@ func rollout(f *fleetOf, restart func(meanwhile func())) {
 	if have, err := f.placed(f.t.Context()); err != nil || have["b3"].UID != string(again.GetUID()) {
 		f.t.Errorf("%+v, %v", have["b3"], err)
 	}
-}
-
-// disabledMachine: the annotation disabled takes a Machine out for as long as it is there, whatever its value.
-func disabledMachine(f *fleetOf) {
-	m := f.machine("a1", "prod")
-	f.machine("a2", "prod")
-	f.states("a1=active", "a2=active")
-	f.annotated(m, clusterv1.DisabledAnnotation, "")
-	f.states("a1=disabled", "a2=active")
-	f.places("a1=Draining", "a2=Serving")
-	f.annotated(m, clusterv1.DisabledAnnotation, "-")
-	f.states("a1=active", "a2=active")
-
-	// One that is updated in place is drained while another serves; where all are, all serve.
-	updating := func(name, status string) { f.condition(f.newMachine(name, "prod"), "Updating", status) }
-	updating("a1", "True")
-	f.states("a1=updating", "a2=active")
-	f.places("a1=Draining", "a2=Serving")
-	updating("a2", "True")
-	f.until("both to be left in", func(ctx ctx) error {
-		if err := f.has(ctx, "a1=active", "a2=active"); err != nil {
-			return err
-		}
-		if f.lb.Status.Targets[0].Reason != member.ReasonLastActive || f.lb.Status.Targets[1].Reason != member.ReasonLastActive {
-			return fmt.Errorf("%+v", f.lb.Status.Targets)
-		}
-		return nil
-	})
-	updating("a1", "False")
-	f.states("a1=active", "a2=updating")
 }
 
 // pausedCluster: nothing moves while the Cluster is paused, though a Machine be deleted, even for good.

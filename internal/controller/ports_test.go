@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -17,66 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/app"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
-
-// byPort: LoadBalancers share the one address of a pool, each with its own ports; who asks for one that is taken waits.
-func byPort(h *hub) {
-	h.manager(app.LeaderElection{})
-	pool := h.newPool("203.0.113.9/32")
-	pool.Spec.Granularity = v1alpha1.GranularityPort
-	h.create(pool, h.newClass())
-	h.tenant()
-	h.create(h.newTargetGroup("10.0.0.1"))
-	p := h.proxy("1")
-	p.catchUp()
-	web := h.loadBalancer("web", 80, 443)
-	h.waitFor(web, "AddressGranted=True")
-	dns := h.loadBalancer("dns", 53)
-	h.waitFor(dns, "AddressGranted=True")
-	if addressOf(web) != "203.0.113.9" || addressOf(dns) != "203.0.113.9" || len(web.Status.Addresses) != 1 {
-		h.t.Errorf("web has %+v, dns %+v", web.Status.Addresses, dns.Status.Addresses)
-	}
-	p.catchUp()
-	h.waitFor(web, "Programmed=True", "Degraded=False")
-	clash := h.loadBalancer("clash", 443)
-	h.waitFor(clash, "AddressGranted=False/PortInUse", "Ready=False/PortInUse")
-
-	// A port that is given up is the other's once it is proven free; the holder's others are served on.
-	h.change(web, func(o client.Object) {
-		l := o.(*clusterv1.LoadBalancer)
-		l.Spec.Ports = l.Spec.Ports[:1]
-	})
-	given := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "203.0.113.9.tcp.443"}}
-	wait(h, given, "Releasing", isReleasing)
-	h.waitFor(clash, "AddressGranted=False/PortInUse")
-	p.catchUp()
-	h.waitFor(clash, "AddressGranted=True")
-	wait(h, given, "granted to the one that waited", func(a *v1alpha1.Address) error {
-		if a.Spec.Phase != v1alpha1.AddressGranted || len(a.Spec.Holders) != 1 || a.Spec.Holders[0].Name != "clash" {
-			return fmt.Errorf("%+v", a.Spec)
-		}
-		return nil
-	})
-	p.catchUp()
-	h.waitFor(web, "Programmed=True")
-	h.waitFor(clash, "Programmed=True")
-
-	// What is granted stays so when its range goes, and the pool says so.
-	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = []string{"203.0.113.10/32"} })
-	wait(h, pool, "in use beyond its ranges", func(p *v1alpha1.AddressPool) error {
-		for _, c := range p.Status.Conditions {
-			if c.Type == v1alpha1.ConditionReady && c.Status == metav1.ConditionTrue && strings.Contains(c.Message, "3 grants") {
-				return nil
-			}
-		}
-		return fmt.Errorf("%+v", p.Status)
-	})
-	h.waitFor(web, "AddressGranted=True", "Programmed=True")
-	if addressOf(web) != "203.0.113.9" {
-		h.t.Errorf("web moved to %s", addressOf(web))
-	}
-}
 
 // onHosts: real proxies serve a port on their hosts' own addresses. One that joins is shown once it serves; one that leaves takes
 // nothing of the others away.

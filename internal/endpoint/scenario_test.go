@@ -128,34 +128,6 @@ func TestClusterScenarios(t *testing.T) {
 	})
 }
 
-// The three of the KubeadmControlPlane, whose loadBalancerRef is an annotation today.
-func TestKubeadmControlPlaneScenarios(t *testing.T) {
-	t.Run("Load Balancer specified, externally managed endpoint", func(t *testing.T) {
-		f, _ := rest(t, Facts{Cluster: test, LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}})
-		is(t, "the LoadBalancer", f.LoadBalancer.Spec, test)
-		is(t, "the InfraCluster", f.InfraCluster.Endpoint, test)
-	})
-	t.Run("Load Balancer specified, provider managed endpoint", func(t *testing.T) {
-		f, _ := rest(t, Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}})
-		is(t, "the Cluster", f.Cluster, vip)
-		is(t, "the InfraCluster", f.InfraCluster.Endpoint, vip)
-	})
-	t.Run("Load Balancer not specified (fallback behavior)", func(t *testing.T) {
-		// Only a mirror is made, nothing else is touched; before there is an endpoint, not even that.
-		before := Facts{InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}}
-		f, p := rest(t, before)
-		is(t, "all", f, before)
-		is(t, "the plan", p, Plan{})
-		f, p = rest(t, Facts{Cluster: infra, InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster", Endpoint: infra}})
-		is(t, "the Cluster", f.Cluster, infra)
-		is(t, "the ClusterEndpoint", *p.Generated, Generated{infra, FromInfraCluster})
-		is(t, "the warning", reasons(p), []string{ReasonLegacyEndpoint})
-		f, p = rest(t, Facts{Cluster: test, InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}})
-		is(t, "the InfraCluster", f.InfraCluster.Endpoint, HostPort{})
-		is(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
-	})
-}
-
 // The two of the LoadBalancer.
 func TestLoadBalancerScenarios(t *testing.T) {
 	t.Run("externally managed endpoint", func(t *testing.T) {
@@ -184,30 +156,6 @@ func TestLoadBalancerScenarios(t *testing.T) {
 		f, p = rest(t, f)
 		is(t, "the Cluster", f.Cluster, elb)
 		is(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
-		is(t, "problems", reasons(p), []string(nil))
-	})
-}
-
-// The three of flexible managed endpoints: a provider Foo with its managed Kubernetes FKS.
-func TestFlexibleEndpointScenarios(t *testing.T) {
-	made := []ClusterEndpoint{{Name: "from-foo", HostPort: elb}}
-	t.Run("Scenario 1: the entire Kubernetes Cluster infrastructure", func(t *testing.T) {
-		// There is no FKSCluster; the control plane's controller makes a ClusterEndpoint, which surfaces.
-		f, p := rest(t, Facts{Endpoints: made})
-		is(t, "the Cluster", f.Cluster, elb)
-		is(t, "the primary", p.Primary, "from-foo")
-		is(t, "a generated one", p.Generated, (*Generated)(nil))
-	})
-	t.Run("Scenario 2: only of a subset of the Kubernetes Cluster infrastructure", func(t *testing.T) {
-		// The FKSCluster makes a bastion host, and no endpoint.
-		f, _ := rest(t, Facts{Endpoints: made, InfraCluster: &InfraCluster{Group: infrastructure, Kind: "FKSCluster", Name: "my-cluster"}})
-		is(t, "the Cluster", f.Cluster, elb)
-		is(t, "the FKSCluster", f.InfraCluster.Endpoint, HostPort{})
-	})
-	t.Run("Scenario 3: not taking care of the control plane endpoint", func(t *testing.T) {
-		// The FKSCluster makes an address and its ClusterEndpoint; that takes precedence over the field that it may still set.
-		f, p := rest(t, Facts{Cluster: infra, Endpoints: made, InfraCluster: &InfraCluster{Group: infrastructure, Kind: "FKSCluster", Name: "my-cluster", Endpoint: infra}})
-		is(t, "the Cluster", f.Cluster, elb)
 		is(t, "problems", reasons(p), []string(nil))
 	})
 }

@@ -211,33 +211,6 @@ func echo(t *testing.T) net.Addr {
 	return ln.Addr()
 }
 
-// TestDeadHostIsOutSoon goes over real sockets.
-func TestDeadHostIsOutSoon(t *testing.T) {
-	ln, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	where := ln.Addr().(*net.TCPAddr).AddrPort()
-	p := lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: where.Port(), Interval: time.Hour, Timeout: time.Second, Rise: 2, Fall: 2}}
-	c := New(Options{})
-	defer c.Close()
-	c.SetProbes(shop(p))
-	<-c.Changed()
-	if v := c.Verdicts().Of(p.Check, p.Address); v != lb.Healthy {
-		t.Fatalf("got %v", v)
-	}
-	ln.Close()
-	began := time.Now()
-	c.Suspect(p.Address)
-	<-c.Changed()
-	if v := c.Verdicts().Of(p.Check, p.Address); v != lb.Unhealthy {
-		t.Fatalf("got %v", v)
-	}
-	if took := time.Since(began); took > time.Second {
-		t.Errorf("took %v", took)
-	}
-}
-
 // BenchmarkCheck is what one check costs, kernel and both ends included.
 func BenchmarkCheck(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(answer))

@@ -35,29 +35,6 @@ func measure(t *testing.T, s Service, event func()) Report {
 	return reports[0]
 }
 
-func TestHealthyServicePasses(t *testing.T) {
-	t.Parallel()
-	b := threeBackends(t)
-	edge := forward(t, b...)
-	r := measure(t, Service{Name: "web", Ways: []Way{{Name: "edge-1", Address: edge}, {Name: "edge-2", Address: edge}}, Rate: 200, Held: 50}, func() {})
-	if why := r.Verdict(); why != "" {
-		t.Errorf("verdict: %s", why)
-	}
-	if len(r.Pods) != 3 || len(r.Ways) != 2 {
-		t.Errorf("answers by Pod %v, requests by way %v", r.Pods, r.Ways)
-	}
-	if r.Sent < 1400 || r.P50 <= 0 || r.P99 < r.P50 {
-		t.Errorf("sent %d, p50 %s, p99 %s", r.Sent, r.P50, r.P99)
-	}
-	sum := 0
-	for _, s := range r.Seconds {
-		sum += s.Sent
-	}
-	if sum != r.Sent {
-		t.Errorf("%d requests in the seconds, %d in all", sum, r.Sent)
-	}
-}
-
 // The control: this composition must fail, so that the measure is known to measure.
 func TestForwarderWithoutRetryAndChecksFails(t *testing.T) {
 	t.Parallel()

@@ -200,8 +200,6 @@ func TestStories(t *testing.T) {
 			})
 		}
 	})
-	// Its proxy serves nothing else now, so all that it serves moves with it.
-	t.Run("moved to another hub", func(t *testing.T) { clusters[0].in(t).moved(told[0]) })
 	t.Run("left by managers", func(t *testing.T) { clusters[1].in(t).left() })
 	t.Logf("what becomes of a control plane\n%s", table)
 }

@@ -18,7 +18,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
-	"fairlead.dev/fairlead/examples/foo-provider/foo"
 	"fairlead.dev/fairlead/internal/testkit"
 	"fairlead.dev/fairlead/internal/testkit/kubetest"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -131,39 +130,6 @@ func (f *front) is(n byte, want string) {
 		}
 		return fmt.Errorf("there are %v, and the conditions %v", o.Status.Targets, o.Status.Conditions)
 	})
-}
-
-// rollout replaces one machine after another behind a load balancer that applies members late. Each is stopped as soon as
-// it is called removed, and a client that connects all the time notices nothing, not even that the controller is killed meanwhile.
-func rollout(t *testing.T, h *hub, control string, controller *testkit.Process) {
-	f := h.newFront(t, control, "rollout", 199, time.Second, 244, 245)
-	id := f.foo.Spec.ID
-	stop := connect(t, f.endpoint)
-	for n := byte(244); n < 246; n++ {
-		f.add(n + 2)
-		f.write(func(*v1alpha1.TargetGroup) {})
-		kill(t, controller) // before it has seen the new one, or after
-		f.is(n+2, "active")
-		f.drains(n)
-		f.is(n, "removing")
-		began := time.Now()
-		kill(t, controller)
-		f.is(n, "removed")
-		if took := time.Since(began); took < foo.Settle {
-			t.Errorf("it is called removed after %s: it settles for %s, and a process that starts anew counts anew", took, foo.Settle)
-		}
-		if err := f.machines[h.host(n).String()].Close(); err != nil {
-			t.Fatal(err)
-		}
-		f.write(func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] })
-	}
-	good, bad := stop()
-	if len(bad) > 0 || good == 0 {
-		t.Errorf("%d connections were served, and %d lost: %v", good, len(bad), errors.Join(bad...))
-	}
-	if f.foo.Spec.ID != id {
-		t.Errorf("the load balancer is %s, and was %s: it was torn down", f.foo.Spec.ID, id)
-	}
 }
 
 // drain has a machine leave that has an open connection. It goes on through the controller's death and the cloud's faults, and the

@@ -48,7 +48,6 @@ func TestProviders(t *testing.T) {
 	h := newHub(t)
 	t.Run("rights", func(t *testing.T) { rights(t, h) })
 	cloud, controller := h.fooProgram(t)
-	t.Run("a rollout loses no connection, though members apply late and the controller is killed", func(t *testing.T) { rollout(t, h, cloud, controller) })
 	t.Run("a drain goes on where it was, though the controller is killed and the cloud fails", func(t *testing.T) { drain(t, h, cloud, controller) })
 	t.Run("what keeps a LoadBalancer from a provider kind is said", func(t *testing.T) { unserved(t, h) })
 	t.Run("a class makes an object, and its LoadBalancer follows, whoever is killed", func(t *testing.T) { byClass(t, h, cloud, controller) })

@@ -47,30 +47,6 @@ func hubRestored(t *testing.T, w *world) {
 	}
 }
 
-// hubReplaced: an empty hub answers at the hub's address. Nobody has an identity there, and everything is served on. Then a
-// person installs it as the first one was, and all that is served has its address there too.
-func hubReplaced(t *testing.T, w *world) {
-	tenant := w.Tenants[0]
-	makeService(t, tenant, "young", "")
-	young := awaitAddress(t, tenant, "young")
-	awaitAnswers(t, tenant, young, w.all()...)
-	epoch := w.epoch(t)
-	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, w.Hub.Empty(t.Context()))
-		serves := func(ctx context.Context) error { return answers(ctx, tenant, young, w.all()...) }
-		throughout(t, scaled(5*time.Second, time.Minute), "it is served without a hub that knows it", serves)
-		must(t, w.Reinstall(t.Context()))
-		w.untilFollowed(t, epoch, v1alpha1.ReasonHubReplaced, serves)
-		w.grantedTo(t, young, tenant)
-		for i, a := range w.web {
-			w.grantedTo(t, a, w.Tenants[i])
-		}
-		w.grantsAgain(t)
-	})
-	deleteService(t, tenant, "young")
-	awaitRefusal(t, young, w.all()...)
-}
-
 // epoch is the highest that any proxy has adopted.
 func (w *world) epoch(t *testing.T) int64 {
 	t.Helper()

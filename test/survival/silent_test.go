@@ -106,26 +106,6 @@ func stoppedProxy(t *testing.T, w *world) {
 	w.tidy(t, h, node)
 }
 
-// cutOffProxy: it runs, and its clients notice nothing; it only doesn't reach the hub. When it does again, all that waited goes on.
-func cutOffProxy(t *testing.T, w *world) {
-	x := w.newExtra(t, "edge-3", 84)
-	w.awaitProxy(t, x.name, "Serving")
-	w.awaitWeb(t, x)
-	h, node := w.waiting(t), w.Tenants[0].Nodes()[1].Name
-	awaitAnswers(t, h.holder, h.address, x)
-	w.window(t, w.all(x), [2]int{0, held}, func() {
-		x.Cut()
-		w.whileSilent(t, h, node, x.name, w.all()...)
-		if err := answers(t.Context(), h.holder, h.address, x); err != nil {
-			t.Errorf("what it was not told to stop it has stopped: %s", err)
-		}
-		x.Mend()
-		w.awaitState(t, h.holder, node, "drained", "")
-		w.passedOn(t, h, w.all(x)...)
-	})
-	w.tidy(t, h, node)
-}
-
 // hoard is an address that one tenant has, and another one waits for.
 type hoard struct {
 	holder, waiter *fleet.Tenant

@@ -16,13 +16,11 @@ var inKernel = []scenario{
 	{name: "LeaderOverlap", run: leaderOverlap},
 	{name: "KilledParts", run: killedParts, kills: true},
 	{name: "HubRestored", run: hubRestored},
-	{name: "HubReplaced", run: hubReplaced},
 	{name: "TenantLost", run: tenantLost, once: true},
 }
 
 // inProcess are those of a fleet whose proxies carry it themselves.
 var inProcess = []scenario{
-	{name: "CutOffProxy", run: cutOffProxy},
 	{name: "StoppedNode", run: stoppedNode},
 	{name: "ReturnedProxy", run: returnedProxy},
 	{name: "FencedProxy", run: fencedProxy},

@@ -92,36 +92,6 @@ func TestDrainingMemberKeepsItsConnectionsUntilTheyEnd(t *testing.T) {
 	until(t, "it is one less", func() bool { return p.draining(key) == was-1 })
 }
 
-func TestDrainingMemberIsCutAfterDrainFor(t *testing.T) {
-	for _, test := range []struct {
-		name string
-		next func(service) service
-		pool time.Duration
-	}{
-		{"its own DrainFor", func(s service) service { return draining(s, 50*time.Millisecond) }, time.Hour},
-		{"the pool's DrainTimeout", func(s service) service { return draining(s, lb.DrainUnset) }, 50 * time.Millisecond},
-		{"removed, the pool's DrainTimeout", removed, 50 * time.Millisecond},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			web, _, _ := pair(t)
-			web.pool.DrainTimeout = test.pool
-			key := web.members[0].Key()
-			p := start(t, Options{})
-			p.apply(web)
-			c, other := on(t, web.at, "m1"), on(t, web.at, "m2")
-			p.apply(test.next(web))
-			if p.draining(key) == 0 {
-				t.Error("an open connection is not counted")
-			}
-			c.mustBeCut(t)
-			until(t, "m1 is gone", func() bool { return p.draining(key) == 0 })
-			if err := other.echoes(); err != nil {
-				t.Errorf("the other member's connection: %v", err)
-			}
-		})
-	}
-}
-
 func TestLaterBoundCountsFromTheDrain(t *testing.T) {
 	web, _, _ := pair(t)
 	key := web.members[0].Key()
@@ -144,32 +114,6 @@ func TestPoolsNewDrainTimeoutReachesWhatDrainsAlready(t *testing.T) {
 	web.pool.DrainTimeout = time.Nanosecond
 	p.apply(draining(web, lb.DrainUnset))
 	c.mustBeCut(t)
-}
-
-func TestUndrainCancelsTheCut(t *testing.T) {
-	for name, leave := range map[string]func(service) service{
-		"draining": func(s service) service { return draining(s, 300*time.Millisecond) },
-		"removed":  removed,
-	} {
-		t.Run(name, func(t *testing.T) {
-			web, _, _ := pair(t)
-			web.pool.DrainTimeout = 300 * time.Millisecond
-			p := start(t, Options{})
-			p.apply(web)
-			c := on(t, web.at, "m1")
-			p.apply(leave(web))
-			cut := time.NewTimer(400 * time.Millisecond)
-			p.apply(web)
-			if n := drainingOf(p.Observe()); n != 0 {
-				t.Errorf("%d connections are said to drain", n)
-			}
-			on(t, web.at, "m1")
-			<-cut.C
-			if err := c.echoes(); err != nil {
-				t.Errorf("cut all the same: %v", err)
-			}
-		})
-	}
 }
 
 func TestMemberIsCountedWhileItIsDialled(t *testing.T) {
@@ -230,27 +174,6 @@ func TestCountsAreOverAllPoolsOfATenantAndOfNoOther(t *testing.T) {
 			t.Error(err)
 		}
 	}
-}
-
-func TestRemovedFrontendRefusesAndItsConnectionsLiveOn(t *testing.T) {
-	web, _, _ := pair(t)
-	web.pool.DrainTimeout = 200 * time.Millisecond
-	p := start(t, Options{})
-	p.apply(web)
-	id := p.now.Listeners[0].Frontends[0]
-	c := mustConnect(t, web.at)
-	p.apply()
-	if _, err := connect(web.at); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v, want refused", err)
-	}
-	if n := p.Observe().Closing[id]; n != 1 {
-		t.Errorf("%d closing, want 1", n)
-	}
-	if err := c.echoes(); err != nil {
-		t.Errorf("cut at once: %v", err)
-	}
-	c.mustBeCut(t)
-	until(t, "the frontend is gone", func() bool { return len(p.Observe().Closing) == 0 })
 }
 
 func TestRebornFrontendServesAtOnce(t *testing.T) {

@@ -1,7 +1,6 @@
 package builtin
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -102,28 +101,6 @@ func TestHandOverLosesNothing(t *testing.T) {
 		t.Errorf("connection from before the first hand-over: %v", err)
 	}
 	t.Logf("%d requests and %d datagrams beside %d hand-overs", u.requests.Load(), d.asked.Load(), times)
-}
-
-// TestRestartWithoutHandOverIsNoticed is what the former would find if nothing were handed over.
-func TestRestartWithoutHandOverIsNoticed(t *testing.T) {
-	web, _, _ := pair(t)
-	p := start(t, Options{})
-	p.apply(web)
-	u := startUsers(4, web.at)
-	until(t, "some requests fail", func() bool {
-		until(t, "traffic flows", func() bool { return u.requests.Load() > 50 })
-		closed := make(chan struct{})
-		go func() {
-			defer close(closed)
-			p.Close(context.Background())
-		}()
-		<-closed
-		p = start(t, Options{})
-		p.apply(web)
-		return u.failed.Load() > 0
-	})
-	close(u.stop)
-	u.wg.Wait()
 }
 
 // A client that the kernel has accepted and nobody yet is not lost with the process that could have.

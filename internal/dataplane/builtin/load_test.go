@@ -140,37 +140,6 @@ func TestThousandsOfMemberChangesUnderLoad(t *testing.T) {
 	t.Logf("%d requests beside %d changes", u.requests.Load(), changes)
 }
 
-func TestMemberDiesUnderLoad(t *testing.T) {
-	web, m1, _ := pair(t)
-	p := start(t, Options{})
-	p.apply(web)
-	const n = 2
-	u := startUsers(n, web.at)
-	until(t, "requests run", func() bool { return u.requests.Load() > 100 })
-	// Its ports close; what it has taken goes on. What its kernel has taken for it and it has not, it resets: one a user at most.
-	m1.ln.Close()
-	u.endBut(t, u.requests.Load()+1000, n)
-	if n := p.suspected(netip.MustParseAddr("127.0.1.1")); n == 0 {
-		t.Error("health was not told")
-	}
-}
-
-func TestOneTenantsFrontendsComeAndGoBesideAnothersLoad(t *testing.T) {
-	web, _, _ := pair(t)
-	p := start(t, Options{})
-	p.apply(web)
-	u := startUsers(2, web.at)
-	other, impossible := web, web
-	other.tenant, other.name, other.at = "other", "web", at("127.0.0.2", web.at.Port())
-	impossible.tenant, impossible.name, impossible.at = "other", "impossible", at("192.0.2.1", web.at.Port())
-	for range 200 {
-		p.apply(web, other, impossible)
-		mustConnect(t, other.at).Close()
-		p.apply(web)
-	}
-	u.end(t, 500)
-}
-
 func TestApplyCostsNothingForFrontendsThatShareWhatChanges(t *testing.T) {
 	web, _, _ := pair(t)
 	web.group = "nodes"

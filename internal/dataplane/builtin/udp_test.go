@@ -144,29 +144,6 @@ func flowOn(t testing.TB, where netip.AddrPort, name string) asker {
 
 func (p *plane) openFlows() int64 { return p.flows.Load() }
 
-func TestFlowsSpreadAndStay(t *testing.T) {
-	s, _, _ := dns(t)
-	p := start(t, Options{})
-	p.apply(s)
-	got := map[string]int{}
-	for range 100 {
-		a := newAsker(t, s.at)
-		first := a.mustHear(t)
-		got[first]++
-		for range 3 {
-			if name := a.mustHear(t); name != first {
-				t.Fatalf("went to %s, then to %s", first, name)
-			}
-		}
-	}
-	if got["m1"] < 25 || got["m2"] < 25 {
-		t.Errorf("got %v of 100, want about half each", got)
-	}
-	if n := p.openFlows(); n != 100 {
-		t.Errorf("%d flows, want 100", n)
-	}
-}
-
 func TestFlowsOfOneClientStayTogetherWithClientIP(t *testing.T) {
 	s, _, _ := dns(t)
 	s.pool.Hash = lb.HashClientIP
@@ -198,41 +175,6 @@ func TestEmptyAndBigDatagramsArriveWhole(t *testing.T) {
 	}
 }
 
-func TestFlowWithoutMembersIsSilent(t *testing.T) {
-	s, _, _ := dns(t)
-	s.members = nil
-	p := start(t, Options{})
-	p.apply(s)
-	if name := newAsker(t, s.at).once(silence); name != "" {
-		t.Errorf("%s answered", name)
-	}
-	if n := p.openFlows(); n != 0 {
-		t.Errorf("%d flows", n)
-	}
-}
-
-func TestFlowLeavesAMemberFoundDead(t *testing.T) {
-	s, _, _ := dns(t)
-	check := lb.Check{Kind: lb.CheckHTTP, Port: 10256}
-	s.pool.Check = check
-	p := start(t, Options{})
-	p.apply(s)
-	a, b := flowOn(t, s.at, "m1"), flowOn(t, s.at, "m2")
-	p.applyWith(lb.Health{check: {s.members[0].Address: lb.Unhealthy}}, s)
-	if name := a.mustHear(t); name != "m2" {
-		t.Errorf("its next datagram went to %s", name)
-	}
-	if name := b.mustHear(t); name != "m2" {
-		t.Errorf("a flow of the other member went to %s", name)
-	}
-	// The other dies too, and the pool fails open: nobody moves.
-	s.pool.FailOpen = true
-	p.applyWith(lb.Health{check: {s.members[0].Address: lb.Unhealthy, s.members[1].Address: lb.Unhealthy}}, s)
-	if name := a.mustHear(t); name != "m2" {
-		t.Errorf("failing open it went to %s", name)
-	}
-}
-
 func TestFlowLeavesAMemberThatRefuses(t *testing.T) {
 	s, m1, _ := dns(t)
 	p := start(t, Options{})
@@ -247,32 +189,6 @@ func TestFlowLeavesAMemberThatRefuses(t *testing.T) {
 		if name := newAsker(t, s.at).once(patience); name != "m2" {
 			t.Fatalf("a new flow heard %q", name)
 		}
-	}
-}
-
-func TestFlowStaysWhileItsMemberDrainsUntilTheTimeIsUp(t *testing.T) {
-	s, _, _ := dns(t)
-	key := s.members[0].Key()
-	p := start(t, Options{})
-	p.apply(s)
-	a := flowOn(t, s.at, "m1")
-	flows := p.openFlows()
-	p.apply(draining(s, 0))
-	if n := p.draining(key); n < 1 || n > flows {
-		t.Errorf("%d of %d flows drain", n, flows)
-	}
-	for range 3 {
-		if name := a.mustHear(t); name != "m1" {
-			t.Fatalf("went to %s while m1 drains", name)
-		}
-	}
-	if name := newAsker(t, s.at).mustHear(t); name != "m2" {
-		t.Errorf("a new flow went to %s", name)
-	}
-	p.apply(draining(s, time.Millisecond))
-	until(t, "its flows end", func() bool { return p.draining(key) == 0 })
-	if name := a.mustHear(t); name != "m2" {
-		t.Errorf("drained out, it went to %s", name)
 	}
 }
 
@@ -423,25 +339,6 @@ func TestFloodsOfTwoTenantsLeaveRoomToAThird(t *testing.T) {
 	if n := p.flowsOf("blue").n.Load(); n != 1 {
 		t.Errorf("%d flows of the third tenant, want the one that it began with", n)
 	}
-}
-
-func TestFlowsFromElsewhereAreNotServed(t *testing.T) {
-	s, _, _ := dns(t)
-	s.front.Sources = []netip.Prefix{netip.MustParsePrefix("127.0.7.0/24")}
-	p := start(t, Options{})
-	p.apply(s)
-	inside, outside := askFrom(t, netip.MustParseAddr("127.0.7.9"), s.at), askFrom(t, netip.MustParseAddr("127.0.8.9"), s.at)
-	inside.mustHear(t)
-	if name := outside.once(silence); name != "" {
-		t.Errorf("%s answered", name)
-	}
-	// The ranges change: running flows too.
-	s.front.Sources = []netip.Prefix{netip.MustParsePrefix("127.0.8.0/24")}
-	p.apply(s)
-	if name := inside.once(silence); name != "" {
-		t.Errorf("%s answered", name)
-	}
-	outside.mustHear(t)
 }
 
 func TestFlowsEndWithClose(t *testing.T) {

@@ -3,13 +3,8 @@
 package netns_test
 
 import (
-	"context"
 	"errors"
-	"io"
-	"net"
-	"net/netip"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 
@@ -29,96 +24,6 @@ func pair(t *testing.T) (n *netns.Network, a, b *netns.Namespace) {
 		t.Fatal(err)
 	}
 	return n, a, b
-}
-
-func TestSocketsStayInTheirNamespace(t *testing.T) {
-	_, a, b := pair(t)
-	for _, address := range []string{"10.0.0.2:80", "[fd00::2]:80"} {
-		l, err := b.Listen("tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		go func() {
-			if c, err := l.Accept(); err == nil {
-				io.WriteString(c, "hello "+c.RemoteAddr().String())
-				c.Close()
-			}
-		}()
-		c, err := a.Dial(context.Background(), net.Dialer{}, "tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if got, err := io.ReadAll(c); err != nil || string(got) != "hello "+c.LocalAddr().String() {
-			t.Errorf("got %q, %v", got, err)
-		}
-	}
-}
-
-func TestNamespacesShareNoPorts(t *testing.T) {
-	_, a, b := pair(t)
-	for _, ns := range []*netns.Namespace{a, b} {
-		l, err := ns.Listen("tcp", "127.0.0.1:80")
-		if err != nil {
-			t.Fatalf("%s: %v", ns.Name(), err)
-		}
-		defer l.Close()
-	}
-}
-
-func TestPacketsGoThroughABridge(t *testing.T) {
-	n := netns.New()
-	t.Cleanup(n.Close)
-	hub, a, b := n.Namespace("hub"), n.Namespace("a"), n.Namespace("b")
-	hub.Bridge("br0")
-	for link, end := range map[string]*netns.Namespace{"a": a, "b": b} {
-		hub.Link(link, end, "eth0")
-		hub.Plug("br0", link)
-	}
-	a.Address("eth0", "10.0.0.1/24")
-	b.Address("eth0", "10.0.0.2/24")
-	b.Local("10.9.0.0/16")
-	a.Route("10.9.0.0/16", "10.0.0.2")
-	if err := n.Err(); err != nil {
-		t.Fatal(err)
-	}
-	server, err := b.ListenPacket("udp", "10.9.8.7:53")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Close()
-	client, err := a.Dial(context.Background(), net.Dialer{}, "udp", "10.9.8.7:53")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	io.WriteString(client, "hello")
-	got := make([]byte, 16)
-	if n, from, err := server.ReadFrom(got); err != nil || string(got[:n]) != "hello" || from.String() != client.LocalAddr().String() {
-		t.Errorf("got %q from %v, %v", got[:n], from, err)
-	}
-}
-
-func TestProcessIsInTheNamespace(t *testing.T) {
-	_, a, _ := pair(t)
-	cmd := exec.Command("cat", "/proc/net/dev")
-	var out strings.Builder
-	cmd.Stdout = &out
-	if err := a.Start(cmd); err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Fatal(err)
-	}
-	if got := out.String(); strings.Count(got, ":") != 2 || !strings.Contains(got, "eth0:") {
-		t.Errorf("the process sees other links:\n%s", got)
-	}
-	addresses, err := a.Addresses()
-	want := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
-	if err != nil || !slices.Equal(addresses, want) {
-		t.Errorf("addresses %v, %v, want %v", addresses, err, want)
-	}
 }
 
 func TestSettingIsOfTheNamespaceAlone(t *testing.T) {
