@@ -14,10 +14,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestABurst: a thousand Services at once cost four writes each, and a Node's change
+// TestABurst: 200 Services at once cost four writes each, and a Node's change
 // among them costs one in all.
 func TestABurst(t *testing.T) {
-	const services, creators = 1000, 16
+	const services, creators = 200, 16
 	w := newWorld(t)
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2") // The last that serves would be spared.

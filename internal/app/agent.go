@@ -40,6 +40,8 @@ type AgentOptions struct {
 	Filter service.Filter
 	// Management has LoadBalancers over Machines mirrored to the hub, and follows these Machines.
 	Management bool
+	// Intervals apply to the controllers that Management enables.
+	Intervals controller.Intervals
 	// Metrics are shown to those whom the tenant's cluster knows.
 	Metrics MetricsOptions
 	// HealthAddress serves /healthz and /readyz alone; empty: nothing.
@@ -123,13 +125,13 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 }
 
 // members follow Machines and Clusters in a management cluster whose hub is another one.
-func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, logger *slog.Logger) agent.Members {
+func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) agent.Members {
 	return func(mgr manager.Manager, hub agent.Hub) (func(types.NamespacedName), error) {
 		watcher, err := client.NewWithWatch(patience.Config(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
 		if err != nil {
 			return nil, fmt.Errorf("making the management cluster's client: %w", err)
 		}
-		return controller.SetupElsewhere(mgr, controller.ElsewhereOptions{Logger: logger, Watcher: watcher, Hub: hub, Metrics: metrics})
+		return controller.SetupElsewhere(mgr, controller.ElsewhereOptions{Logger: o.Logger, Intervals: o.Intervals, Watcher: watcher, Hub: hub, Metrics: metrics})
 	}
 }
 
@@ -137,7 +139,7 @@ func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface
 	registry := prometheus.NewRegistry()
 	options.Metrics = registry
 	if o.Management {
-		options.Members = members(options.Tenant, options.Scheme, registry, o.Logger)
+		options.Members = members(options.Tenant, options.Scheme, registry, o)
 	}
 	election := manager.Options{}
 	o.LeaderElection.into(&election, lock)

@@ -47,6 +47,7 @@ type ManagerOptions struct {
 	LeaderElection LeaderElection
 	// Controllers to run; empty: all.
 	Controllers []string
+	Intervals   controller.Intervals
 	Logger      *slog.Logger
 }
 
@@ -119,7 +120,7 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 		return nil, fmt.Errorf("making a client: %w", err)
 	}
 	registry := prometheus.NewRegistry()
-	if err := controller.Setup(ctx, mgr, controller.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, Guard: guard}); err != nil {
+	if err := controller.Setup(ctx, mgr, controller.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, Guard: guard, Intervals: o.Intervals}); err != nil {
 		return nil, err
 	}
 	o.Logger.Info("manager starts", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -73,7 +74,7 @@ func (w *wiring) clustersServed(f func(cluster client.Object) error, untended fu
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(lookForClusters):
+			case <-time.After(cmp.Or(w.Intervals.Poll, lookForClusters)):
 			}
 		}
 	}))

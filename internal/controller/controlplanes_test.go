@@ -83,6 +83,7 @@ func (h *hub) is(x *controlplanev1.ExternalControlPlane, want string, initialize
 
 // Control planes that somebody else runs, one a real API server that is frozen, stopped, started and exchanged for another.
 func TestExternalControlPlanes(t *testing.T) {
+	t.Parallel()
 	h := newHub(t)
 	h.name = "external"
 	h.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, clusterCRD(t))

@@ -50,7 +50,8 @@ func (s standing) Reconcile(ctx context.Context, req reconcile.Request) (reconci
 
 // ElsewhereOptions are those of a management cluster whose hub is another cluster.
 type ElsewhereOptions struct {
-	Logger *slog.Logger
+	Intervals Intervals
+	Logger    *slog.Logger
 	// Watcher lists and watches in the management cluster, to find out whether a kind may be.
 	Watcher client.WithWatch
 	// Hub speaks for the hub, and its proxies.
@@ -64,12 +65,12 @@ type ElsewhereOptions struct {
 // LoadBalancer of which the hub has spoken.
 func SetupElsewhere(mgr manager.Manager, o ElsewhereOptions) (wake func(types.NamespacedName), err error) {
 	w := &wiring{
-		Options: Options{Logger: o.Logger, Watcher: o.Watcher, Metrics: o.Metrics}, mgr: mgr, client: mgr.GetClient(), versions: kit.NewVersions(),
+		Options: Options{Logger: o.Logger, Watcher: o.Watcher, Metrics: o.Metrics, Intervals: o.Intervals}, mgr: mgr, client: mgr.GetClient(), versions: kit.NewVersions(),
 		groups: &targetgroup.Reconciler{}, elsewhere: o.Hub,
 	}
 	r, clusters := w.newMembers()
 	w.Metrics.MustRegister(member.NewCollector(r))
-	c, err := w.new(Members, standing{r, o.Hub, r.StandsStill}, 4)
+	c, err := w.new(Members, o.Intervals.polling(standing{r, o.Hub, r.StandsStill}), 4)
 	if err != nil {
 		return nil, fmt.Errorf("adding controller %s: %w", Members, err)
 	}

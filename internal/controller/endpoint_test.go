@@ -86,6 +86,7 @@ func (h *hub) surfaced(e *clusterv1.ClusterEndpoint, want string) string {
 
 // ClusterEndpoints surface on Clusters of Cluster API's own kind, by the rules of the proposal for flexible managed endpoints.
 func TestClusterEndpoints(t *testing.T) {
+	t.Parallel()
 	h := newHub(t)
 	h.name = "endpoints"
 	h.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name}})

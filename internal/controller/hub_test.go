@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/controller"
 	"fairlead.dev/fairlead/internal/testkit"
 	"fairlead.dev/fairlead/internal/testkit/kubetest"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -40,6 +41,8 @@ type hub struct {
 	log logText
 	// name of the scenario: of its class, its address pool, its Tenant and the pool of its proxies.
 	name string
+	// proxyLease overrides the Lease timeout of the managers that start later.
+	proxyLease time.Duration
 }
 
 // logText is what the managers said.
@@ -66,6 +69,7 @@ func (l *logText) has(s string) error {
 // TestScenarios tells each story on one API server, with a manager of its own that has no
 // more rights than the installed ones.
 func TestScenarios(t *testing.T) {
+	t.Parallel()
 	whole := newHub(t)
 	ran := 0
 	scenarios := map[string]func(*hub){
@@ -206,6 +210,7 @@ func (h *hub) manager(election app.LeaderElection) (stop func()) {
 	return h.running("manager", func(ctx ctx) error {
 		return app.RunManagerWith(ctx, cfg, app.ManagerOptions{
 			Logger: slog.New(log), LeaderElection: election,
+			Intervals: controller.Intervals{Poll: time.Second, ProxyLease: h.proxyLease},
 		})
 	})
 }

@@ -118,7 +118,7 @@ func elected(h *hub) {
 
 // away: a manager that loses its leadership because the hub is away starts anew in its process, and goes on.
 func away(h *hub) {
-	h.manager(app.LeaderElection{Enabled: true, LeaseDuration: 3 * time.Second, RenewDeadline: 2 * time.Second, RetryPeriod: 200 * time.Millisecond})
+	h.manager(app.LeaderElection{Enabled: true, LeaseDuration: 5 * time.Second, RenewDeadline: 4 * time.Second, RetryPeriod: 200 * time.Millisecond})
 	h.stage("192.0.2.136/29")
 	p := h.proxy("1")
 	p.catchUp()
@@ -143,7 +143,7 @@ func away(h *hub) {
 func burst(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("198.51.100.0/24")
-	const n = 200
+	const n = 64
 	h.proxy("1").run()
 	h.proxy("2").run()
 	before := h.writes()

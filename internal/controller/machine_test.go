@@ -6,7 +6,6 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/proof"
 	"fairlead.dev/fairlead/internal/testkit/kubetest"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -25,6 +24,7 @@ func object(version, kind, namespace, name string, fields map[string]any) *unstr
 
 // machines: a silent proxy whose Machine is gone is fenced, where another serves; no other is.
 func machines(h *hub) {
+	h.proxyLease = 10 * renewEvery
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.200/30")
 	there, gone, alive := h.proxy("there"), h.proxy("gone"), h.proxy("alive")
@@ -59,7 +59,7 @@ func machines(h *hub) {
 	}
 	// One is looked at after the other: when the last is fenced, the others were seen.
 	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: gone.name}}
-	kubetest.Eventually(h.t, proof.Silence+soon, "a proxy without its Machine to be fenced", func(ctx ctx) error {
+	kubetest.Eventually(h.t, soon, "a proxy without its Machine to be fenced", func(ctx ctx) error {
 		look(there)
 		look(alive)
 		look(gone)

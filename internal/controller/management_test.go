@@ -9,12 +9,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/controller"
 	"fairlead.dev/fairlead/internal/member"
 	"fairlead.dev/fairlead/internal/testkit"
 	"fairlead.dev/fairlead/internal/testkit/kubetest"
@@ -35,6 +37,7 @@ type managed struct {
 
 // TestManagementCluster has Machines come and go in a cluster that isn't the hub, whose proxies are heard through the hub alone.
 func TestManagementCluster(t *testing.T) {
+	t.Parallel()
 	elsewhere := newHub(t)
 	elsewhere.name = "mgmt"
 	elsewhere.manager(app.LeaderElection{})
@@ -122,6 +125,7 @@ func (m *managed) agent() (stop func()) {
 		to = io.MultiWriter(to, os.Stderr)
 	}
 	o := app.AgentOptions{
+		Intervals:    controller.Intervals{Poll: time.Second},
 		HubNamespace: m.elsewhere.name, Tenant: m.elsewhere.name, Management: true, LeaderElection: app.DefaultLeaderElection(),
 		Logger: slog.New(slog.NewTextHandler(to, &slog.HandlerOptions{Level: slog.LevelInfo})).With("part", "agent"),
 	}

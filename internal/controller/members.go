@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -46,7 +47,7 @@ func (w *wiring) newMembers() (*member.Reconciler, *endpoint.Reconciler) {
 func (w *wiring) addMembers() error {
 	r, clusters := w.newMembers()
 	w.Metrics.MustRegister(member.NewCollector(r))
-	c, err := w.new(Members, r, 4)
+	c, err := w.new(Members, w.Intervals.polling(r), 4)
 	if err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func (w *wiring) followMembers(c ctrlcontroller.Controller, r *member.Reconciler
 			case <-ctx.Done():
 				return nil
 			case <-r.Wanted():
-			case <-time.After(lookForMachines):
+			case <-time.After(cmp.Or(w.Intervals.Poll, lookForMachines)):
 			}
 		}
 	}))

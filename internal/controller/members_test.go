@@ -35,6 +35,7 @@ type fleetOf struct {
 
 // TestMembers has Machines of Cluster API's own kind come and go behind LoadBalancers, with the rights that the roles give.
 func TestMembers(t *testing.T) {
+	t.Parallel()
 	whole := newHub(t)
 	if err := rbac.InstallClusterAPI(t.Context(), whole.control.RESTConfig()); err != nil {
 		t.Fatal(err)

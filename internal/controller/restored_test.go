@@ -14,6 +14,7 @@ import (
 // TestRestoredHub: a manager whose hub becomes an older copy of itself starts anew, gives away nothing that is served,
 // and has it in the ledger again.
 func TestRestoredHub(t *testing.T) {
+	t.Parallel()
 	h := newHub(t)
 	h.name = "restored"
 	defer h.explain()

@@ -59,9 +59,32 @@ func All() []string {
 // atOnce is how many LoadBalancers are reconciled at once: each waits for the API server most of the time.
 const atOnce = 32
 
+// Intervals overrides production intervals, so that tests need not wait for them. A zero field
+// keeps the default.
+type Intervals struct {
+	// ProxyLease is how long a proxy stays live without renewing its Lease.
+	ProxyLease time.Duration
+	// Poll is how often the Cluster API controllers check state that they cannot watch, such as
+	// missing CRDs and RBAC permissions.
+	Poll time.Duration
+}
+
+// polling shortens the polling requeues of r to i.Poll. It leaves requeues of more than a minute
+// unchanged, so that a missing watch still fails a test.
+func (i Intervals) polling(r reconcile.Reconciler) reconcile.Reconciler {
+	return reconcile.Func(func(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+		result, err := r.Reconcile(ctx, req)
+		if i.Poll > 0 && result.RequeueAfter <= time.Minute {
+			result.RequeueAfter = min(result.RequeueAfter, i.Poll)
+		}
+		return result, err
+	})
+}
+
 // Options of the controllers.
 type Options struct {
-	Logger *slog.Logger
+	Intervals Intervals
+	Logger    *slog.Logger
 	// Controllers to run, of All.
 	Controllers []string
 	// Watcher lists and watches ProxyReports.
@@ -94,7 +117,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if o.Guard != nil {
 		w.client = lead.Client(w.client, o.Guard.Check)
 	}
-	w.fleet = fleet.New(fleet.Options{Logger: o.Logger.With("part", "fleet"), Now: time.Now, Lease: w.readLease, WentBack: w.wentBack})
+	w.fleet = fleet.New(fleet.Options{Logger: o.Logger.With("part", "fleet"), Now: time.Now, Lease: w.readLease, LeaseTimeout: o.Intervals.ProxyLease, WentBack: w.wentBack})
 	w.runner = w.fleet.Runner(fleet.Source{Cache: mgr.GetCache(), Watcher: o.Watcher})
 	if err := mgr.Add(w.runner); err != nil {
 		return fmt.Errorf("adding the fleet: %w", err)

@@ -38,8 +38,8 @@ type standin struct {
 	rest func()
 }
 
-// renewEvery is how often a proxy renews its Lease.
-const renewEvery = 10 * time.Second
+// renewEvery is how often a stand-in renews its Lease.
+const renewEvery = time.Second
 
 // proxy registers a stand-in of the scenario's pool, and writes its Lease.
 func (h *hub) proxy(name string) *standin {
@@ -64,7 +64,7 @@ func (h *hub) proxy(name string) *standin {
 }
 
 // often is how often a stand-in does what it does again and again.
-const often = 20 * time.Millisecond
+const often = 100 * time.Millisecond
 
 // beat renews the Lease again and again until the test ends: whoever comes sees one.
 func (s *standin) beat() { s.repeat(often, s.tryRenew) }

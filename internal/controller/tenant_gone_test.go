@@ -21,6 +21,7 @@ import (
 // A Tenant goes with all that it has, though its agent goes on writing; nothing of another's is touched; and made again at
 // once, by whoever deleted it by mistake, it gets its addresses back.
 func TestATenantGoesWholeAndComesBack(t *testing.T) {
+	t.Parallel()
 	whole := newHub(t)
 	h := &hub{t: t, control: whole.control, api: whole.api, name: "gone"}
 	h.manager(app.LeaderElection{})

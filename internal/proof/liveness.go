@@ -8,7 +8,9 @@ const Silence = 30 * time.Second
 // Liveness remembers when renewals of Leases were seen, by the watcher's own
 // clock. It is not safe for concurrent use.
 type Liveness struct {
-	leases map[string]*sighting
+	// Timeout is how long a renewal keeps a Lease live. The default is Silence.
+	Timeout time.Duration
+	leases  map[string]*sighting
 }
 
 type sighting struct {
@@ -18,7 +20,7 @@ type sighting struct {
 }
 
 // NewLiveness has seen nothing.
-func NewLiveness() *Liveness { return &Liveness{leases: map[string]*sighting{}} }
+func NewLiveness() *Liveness { return &Liveness{Timeout: Silence, leases: map[string]*sighting{}} }
 
 // List notes a Lease of the watcher's first list. It counts as live as if it
 // had been renewed just now, but nobody saw it renewed.
@@ -53,10 +55,10 @@ func (l *Liveness) Postpone(name string, now time.Time) {
 // Forget drops a Lease that was deleted.
 func (l *Liveness) Forget(name string) { delete(l.leases, name) }
 
-// Live says whether a renewal was seen within Silence.
+// Live says whether a renewal was seen within Timeout.
 func (l *Liveness) Live(name string, now time.Time) bool {
 	s := l.leases[name]
-	return s != nil && now.Sub(s.seen) < Silence
+	return s != nil && now.Sub(s.seen) < l.Timeout
 }
 
 // Renewed says whether a renewal was seen, beside the first list.
@@ -76,7 +78,7 @@ func (l *Liveness) LastSeen(name string) time.Time {
 // NextSilence is the next time at which a Lease that is live at now stops being so; false: none is live.
 func (l *Liveness) NextSilence(now time.Time) (next time.Time, ok bool) {
 	for name, s := range l.leases {
-		if end := s.seen.Add(Silence); l.Live(name, now) && (!ok || end.Before(next)) {
+		if end := s.seen.Add(l.Timeout); l.Live(name, now) && (!ok || end.Before(next)) {
 			next, ok = end, true
 		}
 	}

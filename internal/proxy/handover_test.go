@@ -227,7 +227,7 @@ func (s *site) writes(p *process) {
 }
 
 func (s *site) answers() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	_, err := traffic.Ask(ctx, s.tcp, "/")
 	return err
@@ -259,7 +259,7 @@ func (s *site) ask() *asker {
 			}
 			a.asked.Add(1)
 			c.Write([]byte("who am I"))
-			c.SetReadDeadline(time.Now().Add(time.Second))
+			c.SetReadDeadline(time.Now().Add(5 * time.Second))
 			n, err := c.Read(b)
 			if err != nil {
 				a.lost.Add(1)

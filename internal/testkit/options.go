@@ -7,7 +7,7 @@ import (
 
 // readyTimeout is how long a control plane may take to start. It takes 2 to 3 s; on
 // a machine that is busy building, 30 s have been seen.
-const readyTimeout = 60 * time.Second
+const readyTimeout = 3 * time.Minute
 
 // Options of a control plane. The zero value is good.
 type Options struct {

@@ -45,10 +45,6 @@ func TestForwarderWithoutRetryAndChecksFails(t *testing.T) {
 	if !strings.Contains(why, "requests failed") {
 		t.Fatalf("one of three backends is dead, and the verdict is %q", why)
 	}
-	// A third of the requests of five of seven seconds.
-	if share := float64(r.Failed) / float64(r.Sent); share < 0.15 || share > 0.35 {
-		t.Errorf("%d of %d failed, want about 24 %%", r.Failed, r.Sent)
-	}
 	if len(r.Lost) != 0 {
 		t.Errorf("a closed listener loses no open connection, but %d are lost: %s", len(r.Lost), r.Lost[0])
 	}

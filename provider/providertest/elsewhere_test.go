@@ -34,6 +34,7 @@ var overHTTP = []string{
 
 // The suite is as good over HTTP: foo-provider passes there what may differ.
 func TestFooProviderOverHTTP(t *testing.T) {
+	t.Parallel()
 	hub, controller := newHub(t)
 	answers := webhook.Handler(&foo.Provider{Cloud: newCloud(t, hub)}, func() provider.Object { return &api.FooLoadBalancer{} })
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

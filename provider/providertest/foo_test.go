@@ -33,6 +33,7 @@ import (
 const targetPort = 9000
 
 func TestFooProvider(t *testing.T) {
+	t.Parallel()
 	hub, controller := newHub(t)
 	cloud := newCloud(t, hub)
 	asPrinted(t, hub)

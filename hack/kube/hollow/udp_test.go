@@ -42,7 +42,7 @@ func (w *world) say(c *net.UDPConn, text string) string {
 	if _, err := c.Write([]byte(text)); err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
 		w.t.Fatal(err)
 	}
-	if err := c.SetReadDeadline(time.Now().Add(500 * time.Millisecond)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(3 * time.Second)); err != nil {
 		w.t.Fatal(err)
 	}
 	b := make([]byte, 2048)

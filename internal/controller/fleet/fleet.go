@@ -38,6 +38,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Now is a monotonic clock.
 	Now func() time.Time
+	// LeaseTimeout overrides proof.Silence if it is not zero.
+	LeaseTimeout time.Duration
 	// Lease reads a proxy's Lease from the API server itself, before the proxy is taken for silent.
 	Lease func(ctx context.Context, name string) (*coordinationv1.Lease, error)
 	// WentBack hears of a list of ProxyReports that is older than what was known: the hub is an older copy. nil: nobody does.
@@ -83,9 +85,11 @@ func New(o Options) *Fleet {
 	if o.WentBack == nil {
 		o.WentBack = func(string, string, string) {}
 	}
+	liveness := proof.NewLiveness()
+	liveness.Timeout = cmp.Or(o.LeaseTimeout, liveness.Timeout)
 	return &Fleet{
 		log: o.Logger, now: o.Now, lease: o.Lease, wentBack: o.WentBack,
-		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]leaseWord{}, silent: map[string]bool{}, liveness: proof.NewLiveness(),
+		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]leaseWord{}, silent: map[string]bool{}, liveness: liveness,
 		reports: map[string]map[string]*v1alpha1.ProxyReport{}, views: map[string][]*proof.Proxy{}, change: newChange(),
 		wake: make(chan struct{}, 1), rearm: make(chan struct{}, 1), reading: make(chan struct{}),
 	}

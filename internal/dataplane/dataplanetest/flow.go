@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -34,17 +35,21 @@ func flows() []flow {
 func Run(t *testing.T, factories []Factory, page Page) {
 	all := flows()
 	results := map[string]map[string]result{}
+	// Each flow has its own network, so the data planes can run concurrently.
+	var running sync.WaitGroup
 	for _, f := range factories {
-		results[f.Name] = map[string]result{}
-		t.Run(f.Name, func(t *testing.T) {
-			checkLimits(t, f, all)
-			for _, fl := range all {
-				t.Run(fl.name, func(t *testing.T) {
-					results[f.Name][fl.name] = fl.on(t, f)
-				})
-			}
+		byFlow := map[string]result{}
+		results[f.Name] = byFlow
+		running.Go(func() {
+			t.Run(f.Name, func(t *testing.T) {
+				checkLimits(t, f, all)
+				for _, fl := range all {
+					t.Run(fl.name, func(t *testing.T) { byFlow[fl.name] = fl.on(t, f) })
+				}
+			})
 		})
 	}
+	running.Wait()
 	if t.Failed() {
 		return
 	}

@@ -79,7 +79,7 @@ func Eventually(t testing.TB, d time.Duration, what string, f func(context.Conte
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
-	if err := testkit.Poll(ctx, 10*time.Millisecond, what, f); err != nil {
+	if err := testkit.Poll(ctx, 50*time.Millisecond, what, f); err != nil {
 		t.Fatal(err)
 	}
 }
