@@ -307,8 +307,8 @@ func TestProcessesFollowEachOtherUnnoticed(t *testing.T) {
 			p = next
 		}
 	})
-	if why := report.Verdict(); why != "" {
-		t.Error(why)
+	if why := report.Wrong(); why != "" || report.Sent == 0 {
+		t.Errorf("sent %d requests: %s", report.Sent, why)
 	}
 	a.end()
 	if a.lost.Load() > 0 || a.seen.Load() != 1 {
@@ -422,8 +422,8 @@ func TestProcessesFollowEachOtherWithoutAHub(t *testing.T) {
 			return next.Ready() && len(o.Members) <= 1
 		})
 	})
-	if why := report.Verdict(); why != "" {
-		t.Error(why)
+	if why := report.Wrong(); why != "" || report.Sent == 0 {
+		t.Errorf("sent %d requests: %s", report.Sent, why)
 	}
 }
 

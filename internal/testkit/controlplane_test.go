@@ -3,6 +3,7 @@ package testkit_test
 import (
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"fairlead.dev/fairlead/internal/testkit"
@@ -14,7 +15,7 @@ func TestStartSaysWhatIsWrong(t *testing.T) {
 		t.Errorf("without a binary: %v", err)
 	}
 	_, err = testkit.Start(t.Context(), testkit.Options{APIServerFlags: []string{"--no-such-flag"}})
-	if err == nil || !contains(err, "unknown flag: --no-such-flag") {
+	if err == nil || !strings.Contains(err.Error(), "unknown flag: --no-such-flag") {
 		t.Errorf("with a wrong flag: %v", err)
 	}
 }
