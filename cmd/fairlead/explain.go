@@ -30,7 +30,7 @@ with the rights of the kubeconfig given: a tenant is told of its own, and of nob
 
 func newExplainServiceCommand() *cobra.Command {
 	o := tenantFlags{}
-	namespace := ""
+	namespace, connect := "", true
 	c := &cobra.Command{
 		Use:     "service NAME",
 		Aliases: []string{"svc"},
@@ -49,10 +49,15 @@ func newExplainServiceCommand() *cobra.Command {
 			if err := hub.ReadEvents(ctx, cli.LoadBalancerOf(at, key), objects); err != nil {
 				return cli.Explanation{}, err
 			}
-			return cli.ExplainService(objects, at, key), nil
+			e := cli.ExplainService(objects, at, key)
+			if connect {
+				e.Connect(context.WithoutCancel(ctx), objects, at, key) // It has its own timeout.
+			}
+			return e, nil
 		}),
 	}
 	o.add(c, "the Tenant whose Service it is")
+	c.Flags().BoolVar(&connect, "connect", connect, "also connect from this host to each address and TCP port of the Service")
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Service in the tenant cluster")
 	c.ValidArgsFunction = oneName(func(cmd *cobra.Command) []string {
 		var out []string

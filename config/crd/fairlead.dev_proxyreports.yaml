@@ -189,8 +189,8 @@ spec:
             x-kubernetes-list-type: atomic
           servedWithout:
             description: |-
-              What is served, but for the field that the problem names: this proxy's data plane can't do it. It never holds
-              more than fits; what doesn't is left out.
+              servedWithout lists LoadBalancers that are programmed but degraded: the data plane ignores the field
+              that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
             items:
               description: RefusedFrontend is a port of a LoadBalancer that a proxy
                 doesn't serve, or not as the LoadBalancer says.

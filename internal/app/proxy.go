@@ -87,6 +87,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		},
 		Dataplane: dp,
 		Checker:   checker,
+		Probe:     health.Once,
 		Names:     names,
 		Explain: func(probe lb.Probe) string {
 			d, ok := checker.Detail(probe)

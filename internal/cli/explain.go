@@ -208,7 +208,7 @@ func loadBalancerRungs(o *Objects, l *clusterv1.LoadBalancer) []Rung {
 		return append(rungs, unreached("programmed", "members")...)
 	}
 	rungs = append(append(rungs, programmedRung(o, l)), machinesRungs(l)...)
-	return append(rungs, membersRung(o, l))
+	return append(rungs, withTrafficFailure(membersRung(o, l), l)...)
 }
 
 // acceptedRung says whether the spec makes sense; the manager's word if it has spoken of this generation.

@@ -129,7 +129,7 @@ func appliedRung(o *Objects, p *v1alpha1.Proxy, v *proof.Proxy) Rung {
 // portsRung lists what the proxy refuses, or serves without something that was asked for.
 func portsRung(v *proof.Proxy) Rung {
 	r := Rung{Name: "ports", State: OK}
-	refused, without := 0, 0
+	refused, without, failing := 0, 0, 0
 	for _, namespace := range sortedNamespaces(v.Reports) {
 		report := v.Reports[namespace]
 		for i := range report.Refused {
@@ -140,6 +140,14 @@ func portsRung(v *proof.Proxy) Rung {
 		}
 		for i := range report.ServedWithout {
 			f := &report.ServedWithout[i]
+			if clusterv1.IsTrafficFailure(f.Problem.Reason) {
+				failing++
+				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("%s/%s: %s: %s", namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
+				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // The other failures are not this host's fault.
+					r.State, r.Reason = Broken, cmp.Or(r.Reason, f.Problem.Reason)
+				}
+				continue
+			}
 			without++
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("serves %s of %s/%s without %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a part"), f.Problem.Reason, f.Problem.Message)})
 		}
@@ -151,6 +159,8 @@ func portsRung(v *proof.Proxy) Rung {
 	switch {
 	case refused > 0:
 		r.State, r.Message = Broken, fmt.Sprintf("%d refused, %d served without a part", refused, without)
+	case failing > 0:
+		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:
 		r.State, r.Message = Warning, fmt.Sprintf("none refused, %d served without a part", without)
 	}

@@ -25,6 +25,8 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
 )
 
@@ -58,6 +60,7 @@ func TestOnAFleet(t *testing.T) {
 		{"a target drains", testDrainTarget},
 		{"a drain that leaves nobody is refused", testDrainRefused},
 		{"an agent that stands still is named", testDrainWithoutAgent},
+		{"traffic failures are reported and cleared", testTrafficFailures},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, s) })
 	}
@@ -99,7 +102,7 @@ func startSite(t *testing.T) *site {
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: secret},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
-			Ports: []corev1.ServicePort{{Name: "http", Port: 9443}}},
+			Ports: []corev1.ServicePort{{Name: "http", Port: 9443, TargetPort: intstr.FromInt32(8080)}}},
 	}
 	if err := s.other.API.Create(t.Context(), service); err != nil {
 		t.Fatal(err)
@@ -352,4 +355,47 @@ func testCheckRights(t *testing.T, s *site) {
 		t.Fatal(err)
 	}
 	s.eventually(t, s.hub("check"), 0, "No trouble; 1 warning")
+}
+
+// testTrafficFailures uses the other tenant, whose Service has had no Pods since the start.
+func testTrafficFailures(t *testing.T, s *site) {
+	explain := s.hub("explain", "service", secret, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
+	expect := func(status metav1.ConditionStatus, reason, fix string) {
+		t.Helper()
+		kubetest.Eventually(t, soon, "reason "+reason, func(ctx context.Context) error {
+			got := &corev1.Service{}
+			if err := s.other.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: secret}, got); err != nil {
+				return err
+			}
+			if c := got.Status.Conditions[0]; c.Status != status || c.Reason != reason || len(got.Status.LoadBalancer.Ingress) == 0 {
+				return fmt.Errorf("status is %+v", got.Status)
+			}
+			return nil
+		})
+		if status == metav1.ConditionFalse {
+			s.eventually(t, s.hub("status"), 1, reason, fix)
+			s.eventually(t, explain, 1, reason, "→ "+fix)
+		}
+	}
+	exclude := func(value string) {
+		t.Helper()
+		patch := client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, corev1.LabelNodeExcludeBalancers, value))
+		for _, n := range s.other.Nodes() {
+			if err := s.other.API.Patch(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}, patch); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	expect(metav1.ConditionFalse, "TargetsUnreachable", "Check that the Service has ready Pods")
+	exclude(`""`)
+	expect(metav1.ConditionFalse, "NoTargets", "Remove the label "+corev1.LabelNodeExcludeBalancers)
+	exclude("null")
+	web, err := s.Network.Example("web.yaml")
+	if err == nil {
+		err = s.other.Apply(t.Context(), web...)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(metav1.ConditionTrue, "Programmed", "")
 }

@@ -56,12 +56,26 @@ type Explanation struct {
 	// Served: every rung that was looked at holds.
 	Served bool   `json:"served"`
 	Rungs  []Rung `json:"rungs"`
+	// Connections are the test connections of `explain service`.
+	Connections []Connection `json:"connections,omitempty"`
 	// Events are the last ones of the Service and the LoadBalancer, the oldest first, as far as they may be read.
 	Events []EventLine `json:"events,omitempty"`
 	// EventsHidden are those whose events may not be read, as kind namespace/name.
 	EventsHidden []string `json:"eventsHidden,omitempty"`
 	// Now is the hub's time when it was asked.
 	Now time.Time `json:"now"`
+}
+
+// Connection is the result of one TCP test connection.
+type Connection struct {
+	// Host is the name of the machine that ran the command.
+	Host string `json:"host"`
+	// Source is the local IP address. It is empty if there is no route.
+	Source string `json:"source,omitempty"`
+	// Address is the destination, as host:port.
+	Address string `json:"address"`
+	// Error is empty if the connection succeeded.
+	Error string `json:"error,omitempty"`
 }
 
 // EventLine is one Kubernetes event of what was asked about.

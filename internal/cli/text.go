@@ -77,6 +77,8 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	switch first := e.First(); {
 	case first == nil:
 		p.line("%s.", words.well)
+	case first.Name == connectStage:
+		p.line("Programmed, but not reachable from this host.")
 	case first.State == Waiting:
 		p.line("%s: waiting at %s.", words.waiting, first.Name)
 	default:

@@ -47,6 +47,8 @@ func reasonText(reason string) string {
 		return "The manager, or in a management cluster the agent, may not do what the message names; apply the file that it names."
 	case "ForeignMachines":
 		return "The selector selects Machines of another Cluster, which get no traffic; mend the selector, or spec.clusterName."
+	case "ForwardingBlocked":
+		return "The firewall of a proxy host drops forwarded connections; accept them in its forward chain."
 	case "HolderMissing":
 		return "An Address is granted to a LoadBalancer that the hub doesn't have; it is kept for a day. Create the LoadBalancer again, or set the Address's annotation fairlead.dev/held-until to an earlier time."
 	case "HubChanged":
@@ -85,14 +87,18 @@ func reasonText(reason string) string {
 		return "The Service's own load balancer has no address, to which the hub would send; see to the controller that gives it one."
 	case "NoClass":
 		return "No class is named and none is marked as default; name one, or mark one."
+	case "NoHealthyTargets":
+		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
 	case "NoNodePort":
 		return "A port has no nodePort; set one, or let one be allocated."
 	case "NoPorts":
 		return "The LoadBalancer has no ports; add one."
 	case "NoProxies":
 		return "No live proxy serves the class's proxy pool; start one."
+	case "NoReturnPath":
+		return "A proxy preserves client addresses and receives no replies; route replies through it, or set clientAddress to Hide."
 	case "NoTargets":
-		return "No TargetGroup matches the selector; label one, or mend the selector. Clients are refused meanwhile."
+		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
 		return "Most Nodes are gone and nobody was seen to delete them; see to the cluster. They stay targets for a day."
 	case "NotInstalled":
@@ -153,6 +159,8 @@ func reasonText(reason string) string {
 		return "The Tenant is suspended; the hub's operator lifts that."
 	case "TargetNotAllowed":
 		return "A target lies outside of Tenant.spec.targetCIDRs; it is left out until the hub's operator adds its range."
+	case "TargetsUnreachable":
+		return "A target passes its health check but refuses or drops connections; check the Pods, and firewalls on the port in the message."
 	case "TemplateNotFound":
 		return "The class's template isn't there; the hub's operator creates it in namespace fairlead-system."
 	case "WaitingForProvider":

@@ -48,7 +48,7 @@ var membership = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 var acceptance = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)
-	if !ok || !ok2 || membership.Update(e) {
+	if !ok || !ok2 || membership.Update(e) || before.HasServingTarget() != after.HasServingTarget() {
 		return true
 	}
 	said := func(g *v1alpha1.TargetGroup) metav1.Condition {

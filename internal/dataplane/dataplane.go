@@ -75,3 +75,27 @@ type Observation struct {
 	// A frontend that is in neither is gone: its listener is closed.
 	Closing map[lb.FrontendID]int64
 }
+
+// PathMonitor is implemented by data planes that forward packets. Their traffic can be lost on
+// paths that the proxy's own connections, such as health checks, never take.
+type PathMonitor interface {
+	// PathFaults returns the pools whose latest client connections were lost. One goroutine calls
+	// it, concurrently with the other methods.
+	PathFaults() (map[PoolRef]PathFault, error)
+}
+
+// PoolRef identifies a target pool across tenants.
+type PoolRef struct {
+	Tenant lb.TenantID
+	Pool   lb.PoolID
+}
+
+// PathFault is where connections are lost.
+type PathFault string
+
+const (
+	// ForwardDropped means that this host's firewall drops them.
+	ForwardDropped PathFault = "ForwardDropped"
+	// NoReplies means that they leave with the client's address and no reply returns through this host.
+	NoReplies PathFault = "NoReplies"
+)

@@ -18,6 +18,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
+// Once runs a probe once, outside any Checker.
+func Once(p lb.Probe) error { return ask(p) }
+
 // ask makes one check; nil means that the address can take connections.
 func ask(p lb.Probe) error {
 	deadline := time.Now().Add(p.Check.Timeout)

@@ -127,8 +127,12 @@ func (p *Proxy) Refuses(namespace, name string, need Vector) (refused []Problem,
 
 // problems adds what a proxy reports of a LoadBalancer, where that is a whole word on need.
 func (p *Programmed) problems(of *Proxy, namespace, name string, need Vector) {
-	if r := of.Reports[namespace]; r != nil && of.reaches(namespace, need) == "" {
+	r := of.Reports[namespace]
+	if r != nil && of.reaches(namespace, need) == "" {
 		p.Problems = appendProblems(p.Problems, r.Refused, name)
+	}
+	// A traffic failure must stay visible while the report is truncated or a newer one is in flight.
+	if r != nil && of.Through.Reaches(need) {
 		p.Without = appendProblems(p.Without, r.ServedWithout, name)
 	}
 }

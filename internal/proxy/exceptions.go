@@ -194,6 +194,9 @@ func refused(s *served, in func(string) *content) {
 	for _, p := range s.Refused {
 		add(p)
 	}
+	for _, p := range s.Failures {
+		add(p)
+	}
 	for _, t := range s.Program.Tenants {
 		for _, p := range t.Refused {
 			add(p)

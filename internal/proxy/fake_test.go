@@ -28,6 +28,7 @@ import (
 // fakeDataplane serves nothing, but keeps to the contract: it checks that
 // changes lead from the former Program to the next, and fails at a set rate.
 type fakeDataplane struct {
+	fault   dataplane.PathFault
 	t       *testing.T
 	mu      sync.Mutex
 	program *lb.Program
@@ -215,6 +216,7 @@ func (n *fakeNames) stand(name string, err error, addresses ...string) {
 
 // world is a proxy over fakes; the test plays the watches.
 type world struct {
+	probe   func(lb.Probe) error
 	t       *testing.T
 	hub     *fakeHub
 	dp      *fakeDataplane
@@ -257,7 +259,7 @@ func (w *world) start(stateDir string) {
 		NewBuilder: func() Builder {
 			return build.New(build.Options{ProxyPool: "edge", Addresses: w.own, Check: w.dp.Check})
 		},
-		Dataplane: w.dp, Checker: w.checker, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
+		Dataplane: w.dp, Checker: w.checker, Probe: w.probe, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}
 	w.proxy = New(o)

@@ -193,7 +193,7 @@ func (l *loop) turn(ctx context.Context) {
 	}
 	if l.state != nil {
 		p.urgent = p.urgent || (l.state.Versions == Versions{}) != (state.Versions == Versions{})
-		state.Refused, state.Observation = l.state.Refused, l.state.Observation
+		state.Refused, state.Observation, state.Failures = l.state.Refused, l.state.Observation, l.state.Failures
 	}
 
 	forced := !l.again.IsZero() && !time.Now().Before(l.again)

@@ -54,7 +54,7 @@ type Checker interface {
 	Changed() <-chan struct{}
 }
 
-// Options of a Proxy. All but Zone, Addresses, Names, StateDir and Explain are needed.
+// Options of a Proxy. All but Zone, Addresses, Probe, Names, StateDir and Explain are needed.
 type Options struct {
 	// Name of the Proxy object, unique among all proxies of the hub.
 	Name string
@@ -72,6 +72,8 @@ type Options struct {
 	NewBuilder func() Builder
 	Dataplane  dataplane.Dataplane
 	Checker    Checker
+	// Probe runs one check immediately. If it is nil, traffic failures are not diagnosed.
+	Probe func(lb.Probe) error
 	// Names; nil: targets that have a name alone get no traffic.
 	Names Names
 	// Explain says why a probe fails, in words for people; "" where it doesn't know.

@@ -78,6 +78,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 	// The watches are not waited for at the end: they may be in a pause between two attempts.
 	go p.o.Source.Watch(running, p.inbox, p.own)
 	go p.confirm(running)
+	if p.o.Probe != nil {
+		go l.diagnose(running)
+	}
 	looped := make(chan error, 1)
 	go func() {
 		err := l.run(running)

@@ -31,6 +31,8 @@ type served struct {
 	Program *lb.Program
 	// Refused by the data plane, at Apply.
 	Refused []lb.Problem
+	// Failures are the latest results of the diagnoser.
+	Failures map[lb.ObjectRef]lb.Problem
 	// Observation was made after Apply.
 	Observation dataplane.Observation
 	// Checks are the TargetGroups' own.

@@ -31,6 +31,8 @@ const (
 	// hollowPort is of all hollow LoadBalancers, each of which has an address of its own. Nobody on this machine should listen there at
 	// all addresses.
 	hollowPort = 20000
+	// hollowNodePort is the first node port of each hollow tenant. It is outside the real tenant's range.
+	hollowNodePort = 21000
 	// sayEvery is how often a fill says how far it is.
 	sayEvery = 15 * time.Second
 )
@@ -76,6 +78,13 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 			return nil, err
 		}
 		h.tenants = append(h.tenants, t)
+	}
+	// Proxies report node ports that refuse connections. One wildcard listener per port serves all nodes.
+	for i := range b.options.loadBalancers/b.options.tenants + 1 {
+		if err := h.serve(netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(hollowNodePort+i))); err != nil {
+			h.close()
+			return nil, err
+		}
 	}
 	return h, nil
 }
@@ -128,7 +137,7 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 		nodes[3] = byte(n + 1)
 		a := netip.AddrFrom4(nodes)
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprintf("node-%d", n), UID: fmt.Sprintf("%s-%d", t.name, n), Addresses: []string{a.String()}})
-		if err := h.serveHealth(a); err != nil {
+		if err := h.serve(netip.AddrPortFrom(a, healthPort)); err != nil {
 			return nil, err
 		}
 	}
@@ -143,8 +152,8 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 // tenant0 is the address of the real tenant's first node.
 func (h *hollow) tenant0() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
 
-func (h *hollow) serveHealth(a netip.Addr) error {
-	l, err := net.Listen("tcp", netip.AddrPortFrom(a, healthPort).String())
+func (h *hollow) serve(a netip.AddrPort) error {
+	l, err := net.Listen("tcp", a.String())
 	if err != nil {
 		return err
 	}
@@ -160,7 +169,7 @@ func (t *hollowTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprintf("web-%03d", i), UID: types.UID(fmt.Sprintf("%s-%d", t.name, i))},
 		Spec: v1.ServiceSpec{
 			Type: v1.ServiceTypeLoadBalancer, IPFamilies: []v1.IPFamily{v1.IPv4Protocol},
-			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: hollowPort, NodePort: int32(30000 + i)}},
+			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: hollowPort, NodePort: int32(hollowNodePort + i)}},
 		},
 	}
 	w := agentservice.Want(s, hollowClass, nil)

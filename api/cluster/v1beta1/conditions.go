@@ -76,8 +76,16 @@ const (
 	ReasonPartlyServed = "PartlyServed"
 	// ReasonNotServed: no port is served, or none on hosts of an address family that is needed; status.ports or the message says why, and what to do.
 	ReasonNotServed = "NotServed"
-	// ReasonNoTargets: no TargetGroup matches the selector; label one, or mend the selector. Clients are refused meanwhile.
+	// ReasonNoTargets: there is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector.
 	ReasonNoTargets = "NoTargets"
+	// ReasonNoHealthyTargets: every target fails a proxy's health check; check the targets, and firewalls between them and the proxy.
+	ReasonNoHealthyTargets = "NoHealthyTargets"
+	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections; check the Pods, and firewalls on the port in the message.
+	ReasonTargetsUnreachable = "TargetsUnreachable"
+	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; accept them in its forward chain.
+	ReasonForwardingBlocked = "ForwardingBlocked"
+	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies; route replies through it, or set clientAddress to Hide.
+	ReasonNoReturnPath = "NoReturnPath"
 	// ReasonTargetNotAllowed: a target lies outside of Tenant.spec.targetCIDRs; it is left out until the hub's operator adds its range.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
 	// ReasonNoProxies: no live proxy serves the class's proxy pool; start one.
@@ -140,6 +148,16 @@ const (
 	// ReasonReleaseBlocked: its address can't be released yet; the message names the proxy and the fix.
 	ReasonReleaseBlocked = "ReleaseBlocked"
 )
+
+// IsTrafficFailure reports whether a reason of the Degraded condition means that connections fail
+// although the LoadBalancer is programmed.
+func IsTrafficFailure(reason string) bool {
+	switch reason {
+	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath:
+		return true
+	}
+	return false
+}
 
 const (
 	// Finalizer holds a LoadBalancer with a grant until the ledger says that the grant is being released.

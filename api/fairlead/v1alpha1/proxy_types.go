@@ -287,8 +287,8 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	Refused []RefusedFrontend `json:"refused,omitempty"`
-	// What is served, but for the field that the problem names: this proxy's data plane can't do it. It never holds
-	// more than fits; what doesn't is left out.
+	// servedWithout lists LoadBalancers that are programmed but degraded: the data plane ignores the field
+	// that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic

@@ -151,6 +151,16 @@ func (g *TargetGroup) Drains(i int) bool {
 	return disabled || g.DeletionTimestamp != nil || g.Spec.Targets[i].State == TargetDraining
 }
 
+// HasServingTarget reports whether the group has a target that is not draining.
+func (g *TargetGroup) HasServingTarget() bool {
+	for i := range g.Spec.Targets {
+		if !g.Drains(i) {
+			return true
+		}
+	}
+	return false
+}
+
 // CheckedByPort is why an agent has its Nodes checked by a connection to the port that traffic goes to; "": it hasn't.
 func (g *TargetGroup) CheckedByPort() string {
 	if c := g.Spec.HealthCheck; c == nil || c.Type != clusterv1.HealthCheckTCP || c.Port != 0 {

@@ -108,6 +108,9 @@ func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict
 		return verdict(no, failed[0].Reason, failed[0].text())
 	}
 	if d := current(l, clusterv1.ConditionDegraded); d != nil && d.Status == yes {
+		if clusterv1.IsTrafficFailure(d.Reason) {
+			return verdict(no, d.Reason, d.Message)
+		}
 		return verdict(yes, d.Reason, d.Message)
 	}
 	for _, p := range problems {

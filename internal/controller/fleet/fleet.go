@@ -282,6 +282,9 @@ func (f *Fleet) SetLease(l *coordinationv1.Lease) {
 	defer f.mu.Unlock()
 	wasLive, wasRenewed := !f.silent[l.Name] && !f.liveness.LastSeen(l.Name).IsZero(), f.liveness.Renewed(l.Name)
 	if f.liveness.See(l.Name, renewal(l), f.now()) {
+		if f.silent[l.Name] {
+			f.recount(l.Name)
+		}
 		delete(f.silent, l.Name)
 		select {
 		case f.rearm <- struct{}{}:

@@ -222,6 +222,7 @@ func (f *Fleet) markSilent(name string) {
 	f.silent[name] = true
 	if p := f.proxies[name]; p != nil {
 		f.log.Info("a proxy is silent", "proxy", name)
+		f.recount(name)
 		f.touch(p.Spec.Pool)
 	}
 }

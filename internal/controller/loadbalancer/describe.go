@@ -36,6 +36,7 @@ type facts struct {
 	targetKind string
 	members    member.Kind                // of its targets, of which the controller of members speaks in the status; "": they are TargetGroups
 	groups     []string                   // selected TargetGroups, sorted
+	empty      bool                       // the groups have no serving target
 	barren     *proofless                 // none of their targets may be sent to; nil: one may
 	service    *service.State             // of the hub's Service, or a provider's object, where that serves it in place of proxies
 	mirrored   []metav1.Condition         // of a provider's object
@@ -290,11 +291,13 @@ func degraded(f facts, programmed bool, ports []clusterv1.Port, failed []cluster
 			aside = append(aside, s)
 		}
 	}
-	switch {
+	switch failure := trafficFailure(f); {
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "no port is served everywhere: " + portErrors(failed)
 	case len(failed) > 0:
 		return clusterv1.ReasonPartlyServed, "some ports are not served: " + portErrors(failed)
+	case failure != nil:
+		return failure.reason, failure.message
 	case f.grant.Reason != "":
 		return f.grant.Reason, f.grant.Message
 	case missed != "":
@@ -303,10 +306,6 @@ func degraded(f facts, programmed bool, ports []clusterv1.Port, failed []cluster
 		return aside[0].Error, "refused by proxies whose hosts are not shown: " + portErrors(aside)
 	case f.members != "" && amiss.reason != "":
 		return amiss.reason, amiss.message
-	case f.members == "" && len(f.groups) == 0:
-		return clusterv1.ReasonNoTargets, "no TargetGroup matches the selector: label one, or mend the selector; clients are refused meanwhile"
-	case f.members == "" && f.barren != nil:
-		return f.barren.reason, f.barren.message
 	case f.service != nil && f.service.Lack != nil:
 		return f.service.Lack.Reason, f.service.Lack.Message
 	}
@@ -323,6 +322,31 @@ func degraded(f facts, programmed bool, ports []clusterv1.Port, failed []cluster
 		fields = append(fields, p.Field+": "+p.Message)
 	}
 	return first, strings.Join(fields, "; ")
+}
+
+// trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
+func trafficFailure(f facts) *proofless {
+	switch forService := build.ForService(f.lb); {
+	case f.members != "":
+		if membersAmiss(f.members, &f.lb.Status).reason != "" {
+			return nil // The status of the Machines or Nodes is more specific.
+		}
+	case f.barren != nil && forService && f.barren.reason == clusterv1.ReasonTargetNotAllowed:
+		return &proofless{clusterv1.ReasonNoTargets, "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
+			"Ask the hub's operator to add their range to the Tenant's spec.targetCIDRs"}
+	case f.barren != nil && forService:
+		return &proofless{clusterv1.ReasonNoTargets, f.barren.message}
+	case f.barren != nil:
+		return f.barren
+	case len(f.groups) == 0, f.empty && (forService || f.service == nil):
+		return &proofless{clusterv1.ReasonNoTargets, build.NoTargets(f.lb)}
+	}
+	for _, p := range f.programmed.Without {
+		if clusterv1.IsTrafficFailure(p.Reason) {
+			return &proofless{p.Reason, p.Message + ". " + build.TrafficFix(f.lb, p.Reason)}
+		}
+	}
+	return nil
 }
 
 // membersAmiss is what the controller of members says that clients would notice; empty: nothing.

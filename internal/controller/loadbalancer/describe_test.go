@@ -270,3 +270,32 @@ func TestAPortIsNamedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestTrafficFailureIsDescribedInTheTenantsTerms(t *testing.T) {
+	empty := func(f *facts) { f.empty = true }
+	reported := func(reason string) func(*facts) {
+		return func(f *facts) {
+			f.programmed.Without = []proof.Problem{{Reason: clusterv1.ReasonNotSupported}, {Reason: reason, Message: "proxy edge-1 fails"}}
+		}
+	}
+	for _, c := range []struct {
+		targets        string
+		change         func(*facts)
+		reason, advice string
+	}{
+		{"nodes", empty, "NoTargets", "node.kubernetes.io/exclude-from-external-load-balancers"},
+		{plain().lb.Name, empty, "NoTargets", "no ready Pod"},
+		{"nodes", func(f *facts) { f.barren = &proofless{reason: clusterv1.ReasonTargetNotAllowed} }, "NoTargets", "targetCIDRs"},
+		{"nodes", reported("NoHealthyTargets"), "NoHealthyTargets", "kube-proxy"},
+		{"nodes", reported("TargetsUnreachable"), "TargetsUnreachable", "targetPort"},
+		{"nodes", reported("ForwardingBlocked"), "ForwardingBlocked", "iptables -I FORWARD"},
+	} {
+		f := plain(c.change)
+		f.lb.Annotations = map[string]string{"fairlead.dev/origin": "Service/default/web"}
+		f.lb.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"fairlead.dev/targets": c.targets}}
+		got := meta.FindStatusCondition(describe(f).Conditions, clusterv1.ConditionDegraded)
+		if got.Reason != c.reason || !strings.Contains(got.Message, c.advice) || strings.Contains(got.Message, "TargetGroup") {
+			t.Errorf("got %s: %s, want %s with %q", got.Reason, got.Message, c.reason, c.advice)
+		}
+	}
+}

@@ -183,7 +183,9 @@ func (r *Reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer, in 
 	})); err != nil {
 		return err
 	}
+	f.empty = true
 	for i := range groups {
+		f.empty = f.empty && !groups[i].HasServingTarget()
 		f.groups = append(f.groups, groups[i].Name)
 		in.targetGroups = max(in.targetGroups, r.Versions.Of(&groups[i]))
 	}

@@ -5,6 +5,7 @@ package nftables_test
 import (
 	"errors"
 	"io"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -161,6 +162,7 @@ func TestARemovedFrontendsConnectionsGoOn(t *testing.T) {
 // elements says that our table has any.
 func (w *world) elements() bool {
 	out := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
+	out, _, _ = strings.Cut(out, "set forward_attempted") // Elements of the remaining sets expire.
 	return slotLists.MatchString(out) || elementLists.MatchString(out)
 }
 

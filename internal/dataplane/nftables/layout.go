@@ -7,7 +7,9 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -78,6 +80,8 @@ type set struct {
 	counter         bool
 	userdata        []byte
 	id              uint32
+	// timeout is the lifetime of elements in a set that rules fill; 0 for other sets.
+	timeout time.Duration
 }
 
 func (s *set) isMap() bool { return s.dataLen > 0 }
@@ -92,6 +96,8 @@ type layout struct {
 	groups  *set
 	sets    []*set
 	version string
+
+	forward, reply pathCheck
 }
 
 func newLayout(table string) *layout {
@@ -108,6 +114,7 @@ func newLayout(table string) *layout {
 	})
 	l.targets = l.add(&set{name: "targets", keyType: concat(typeProto, typeService), keyLen: 8})
 	l.groups = l.add(&set{name: "groups", keyType: typeMark, keyLen: 4, userdata: userdataHost})
+	l.forward, l.reply = l.newPathCheck("forward", dataplane.ForwardDropped), l.newPathCheck("reply", dataplane.NoReplies)
 	b := &nl.Batch{}
 	l.addTo(b, "")
 	h := fnv.New64a()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
@@ -128,6 +129,7 @@ type listed struct {
 	key, last, value []byte
 	comment          string
 	packets          uint64
+	expires          time.Duration
 }
 
 func (l *layout) elements(c *nl.Conn, s *set, each func(listed)) error {
@@ -156,6 +158,8 @@ func decode(e []byte) (out listed) {
 			out.last = value(v)
 		case unix.NFTA_SET_ELEM_DATA:
 			out.value = value(v)
+		case unix.NFTA_SET_ELEM_EXPIRATION:
+			out.expires = time.Duration(binary.BigEndian.Uint64(v)) * time.Millisecond
 		case nftaElemUserdata:
 			out.comment = commentOf(v)
 		case unix.NFTA_SET_ELEM_EXPR:

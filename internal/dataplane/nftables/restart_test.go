@@ -17,7 +17,7 @@ func TestARestartChangesNothing(t *testing.T) {
 	p := programs()["whole"]
 	w.apply(p)
 	s := w.mustDial("10.1.0.2", vip)
-	before := w.run(w.host, "nft", "-a", "list", "table", "inet", "fairlead")
+	before := w.run(w.host, "nft", "--stateless", "-a", "list", "table", "inet", "fairlead")
 	if d := w.restart(); d.Missing+d.Foreign > 0 {
 		t.Errorf("drift = %+v, want none", d)
 	}
@@ -29,7 +29,7 @@ func TestARestartChangesNothing(t *testing.T) {
 	if len(o.Refused) > 0 {
 		t.Errorf("refused: %v", o.Refused)
 	}
-	if after := w.run(w.host, "nft", "-a", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
+	if after := w.run(w.host, "nft", "--stateless", "-a", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
 		t.Errorf("the table was\n%s\nand is\n%s", before, after)
 	}
 	if err := s.echo(); err != nil {

@@ -1,6 +1,8 @@
 package nftables
 
 import (
+	"encoding/binary"
+
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
@@ -71,6 +73,7 @@ func (l *layout) addTo(b *nl.Batch, version string) {
 	}
 	w := &rules{b: b, table: l.table, nextID: uint32(len(l.sets) + 1)}
 	chains := append(l.plainChains(w), l.baseChains(w)...)
+	chains = append(chains, l.pathChains()...)
 	for _, c := range chains {
 		w.addChain(c)
 	}
@@ -91,6 +94,10 @@ func (l *layout) addSet(b *nl.Batch, s *set) {
 	}
 	if s.interval != nil {
 		flags |= unix.NFT_SET_INTERVAL | setFlagConcat
+	}
+	if s.timeout > 0 {
+		flags |= unix.NFT_SET_TIMEOUT | unix.NFT_SET_EVAL
+		a.Bytes(unix.NFTA_SET_TIMEOUT, binary.BigEndian.AppendUint64(nil, uint64(s.timeout.Milliseconds())))
 	}
 	a.U32(unix.NFTA_SET_FLAGS, flags)
 	a.U32(unix.NFTA_SET_KEY_TYPE, s.keyType)

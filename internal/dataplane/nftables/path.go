@@ -1,0 +1,89 @@
+package nftables
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// pathTimeout is how long the kernel remembers a mark's last packet, and therefore how long a
+	// fault is reported after clients have stopped trying.
+	pathTimeout = 10 * time.Minute
+	// pathLag is how much older than the last attempt the last success may be.
+	pathLag = 5 * time.Second
+)
+
+// pathCheck detects lost connections without interpreting other tables' rules. The kernel refreshes
+// a connection's mark in one set at each attempt and in another at each success, so the elements'
+// expiration times show whether attempts continued after the last success.
+type pathCheck struct {
+	fault                dataplane.PathFault
+	attempted, succeeded *set
+}
+
+func (l *layout) newPathCheck(name string, fault dataplane.PathFault) pathCheck {
+	marks := func(suffix string) *set {
+		return l.add(&set{name: name + suffix, keyType: typeMark, keyLen: 4, timeout: pathTimeout, userdata: userdataHost})
+	}
+	return pathCheck{fault, marks("_attempted"), marks("_succeeded")}
+}
+
+// pathChains run before and after all other forward chains, including those of iptables-legacy.
+func (l *layout) pathChains() []chain {
+	isNew := []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(expr.CtStateBitNEW), u32le(0)), unequal(0, 0, 0, 0)}
+	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
+	ours := markBits(markMask, markBase, expr.CmpOpEq)
+	keepsClient := markBits(markMask|markKeep, markBase|markKeep, expr.CmpOpEq)
+	record := func(s *set) []expr.Any {
+		return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE}}
+	}
+	return []chain{
+		{name: "forward_first", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MinInt16, rules: [][]expr.Any{
+			join(isNew, ours, record(l.forward.attempted)),
+		}},
+		{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
+			join(isNew, ours, record(l.forward.succeeded), keepsClient, opening(), record(l.reply.attempted)),
+			join(keepsClient, isReply, flags(flagSyn|flagRst, 0, expr.CmpOpNeq), record(l.reply.succeeded)),
+		}},
+	}
+}
+
+var _ dataplane.PathMonitor = (*Dataplane)(nil)
+
+// PathFaults implements dataplane.PathMonitor. Pools that share a mark share the result.
+func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
+	faults := map[mark]dataplane.PathFault{}
+	for _, c := range []pathCheck{d.layout.reply, d.layout.forward} {
+		lost := map[mark]time.Duration{}
+		err := d.layout.elements(d.reads, c.attempted, func(e listed) { lost[markOf(e.key)] = e.expires })
+		if err == nil {
+			err = d.layout.elements(d.reads, c.succeeded, func(e listed) {
+				if m := markOf(e.key); lost[m]-e.expires < pathLag {
+					delete(lost, m)
+				}
+			})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading sets %s and %s: %w", c.attempted.name, c.succeeded.name, err)
+		}
+		for m := range lost {
+			faults[m.spread()] = c.fault
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := map[dataplane.PoolRef]dataplane.PathFault{}
+	for m, fault := range faults {
+		if s := d.byMark[m]; s != nil {
+			for p := range s.pools {
+				out[dataplane.PoolRef{Tenant: s.key.Tenant, Pool: p.p.ID}] = fault
+			}
+		}
+	}
+	return out, nil
+}

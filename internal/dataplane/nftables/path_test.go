@@ -1,0 +1,60 @@
+//go:build e2e
+
+package nftables_test
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+)
+
+func TestPathFaultAppearsAndClears(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault      dataplane.PathFault
+		cause, fix func(*world)
+	}{
+		"forward policy drop": {
+			dataplane.ForwardDropped,
+			func(w *world) {
+				w.load("add table inet firewall\nadd chain inet firewall forward { type filter hook forward priority 0; policy drop; }\n")
+			},
+			func(w *world) { w.load("insert rule inet firewall forward ct status dnat accept\n") },
+		},
+		"replies take another route": {
+			dataplane.NoReplies,
+			func(w *world) { w.members.Route("10.1.0.0/24", "10.2.0.99") },
+			func(w *world) { w.members.Route("10.1.0.0/25", "10.2.0.1") },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			w.serve(8080, 11)
+			p := simple(member(11, false))
+			p.Tenants["acme"].Pools["web"].KeepClient = c.fault == dataplane.NoReplies
+			w.apply(p)
+			expect := func(want map[dataplane.PoolRef]dataplane.PathFault) {
+				t.Helper()
+				if got, err := w.dp.PathFaults(); err != nil || !maps.Equal(got, want) {
+					t.Fatalf("PathFaults() = %v, %v, want %v", got, err, want)
+				}
+			}
+			w.mustDial("", vip)
+			expect(nil)
+
+			c.cause(w)
+			time.Sleep(5 * time.Second) // The last success must be this old.
+			if _, err := w.dial(w.client, "", vip); err == nil {
+				t.Fatal("the connection succeeded")
+			}
+			expect(map[dataplane.PoolRef]dataplane.PathFault{{Tenant: "acme", Pool: "web"}: c.fault})
+			w.run(w.host, "sh", "-c", "nft list table inet fairlead | unshare --net nft -f -")
+
+			c.fix(w)
+			w.mustDial("", vip)
+			expect(nil)
+		})
+	}
+}

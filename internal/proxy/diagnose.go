@@ -1,0 +1,214 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	diagnoseInterval = 5 * time.Second
+	// failureGrace is how long targets must fail before that is reported. It covers the time that
+	// kube-proxy and Pods normally need after a Service is created or rolled out.
+	failureGrace = 20 * time.Second
+	// connectRounds is the number of rounds between test connections to a pool that works.
+	connectRounds  = 2
+	connectTimeout = 2 * time.Second
+	// connectsPerRound bounds the test connections. Working and failing pools each have this budget,
+	// so that one tenant's failures do not delay the detection of another's.
+	connectsPerRound = 100
+)
+
+// diagnoser finds LoadBalancers that are programmed but cannot carry traffic. Its results are only
+// reported: they never change where traffic goes.
+type diagnoser struct {
+	o     Options
+	round int
+	pools map[dataplane.PoolRef]*poolDiagnosis
+	// observed are the last round's path faults. faults are those that the round before it had too.
+	observed, faults map[dataplane.PoolRef]dataplane.PathFault
+}
+
+// poolDiagnosis is the state of one target pool between rounds.
+type poolDiagnosis struct {
+	pool  *lb.Pool
+	group *lb.Group
+	// frontend is one of the pool's frontends, a TCP one if there is any.
+	frontend *lb.Frontend
+	// seen is the last round in which the pool existed; due is the round of its next test connection.
+	seen, due int
+	// suspect is the target whose last test connection failed. It is retried until it recovers or leaves.
+	suspect netip.Addr
+	// reason and message describe the failure that was observed from first to last. An empty reason means none.
+	reason, message string
+	first, last     time.Time
+}
+
+func (p *poolDiagnosis) fail(now time.Time, reason, message string) {
+	if p.reason == "" {
+		p.first = now
+	}
+	p.reason, p.message, p.last = reason, message, now
+}
+
+// diagnose runs a diagnoser on the applied Program until ctx ends, and has its results reported.
+func (l *loop) diagnose(ctx context.Context) {
+	d := diagnoser{o: l.o, pools: map[dataplane.PoolRef]*poolDiagnosis{}}
+	tick := time.NewTicker(diagnoseInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		var program *lb.Program
+		var replaced bool
+		if !l.do(ctx, func() { program, replaced = l.applied, l.following }) || replaced {
+			return
+		}
+		if program == nil {
+			continue
+		}
+		failures := d.run(program, time.Now())
+		l.do(ctx, func() {
+			if !maps.Equal(failures, l.state.Failures) {
+				next := *l.state
+				next.Failures = failures
+				l.state = &next
+				l.tell(post{state: l.state})
+			}
+		})
+	}
+}
+
+// run performs one round and returns the first failure of each LoadBalancer that has one.
+func (d *diagnoser) run(program *lb.Program, now time.Time) map[lb.ObjectRef]lb.Problem {
+	d.track(program)
+	d.checkTargets(program.Health, now)
+	d.checkPaths()
+	out := map[lb.ObjectRef]lb.Problem{}
+	for id, t := range program.Tenants {
+		for _, f := range slices.Backward(t.Frontends) {
+			ref := dataplane.PoolRef{Tenant: id, Pool: f.Pool}
+			var reason, message string
+			switch p := d.pools[ref]; {
+			case d.faults[ref] == dataplane.ForwardDropped:
+				reason, message = clusterv1.ReasonForwardingBlocked, "cannot forward connections: the forward chain of its host's firewall drops them"
+			case p != nil && p.reason != "" && p.last.Sub(p.first) >= failureGrace:
+				reason, message = p.reason, p.message
+			case d.faults[ref] == dataplane.NoReplies:
+				reason, message = clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies"
+			default:
+				continue
+			}
+			object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
+			out[object] = lb.Problem{Object: object, Effect: lb.ServedWithout, Reason: reason, Message: "proxy " + d.o.Name + " " + message}
+		}
+	}
+	return out
+}
+
+// track starts a round by making d.pools match the Program.
+func (d *diagnoser) track(program *lb.Program) {
+	d.round++
+	for id, t := range program.Tenants {
+		for _, f := range t.Frontends {
+			pool := t.Pools[f.Pool]
+			if pool == nil || t.Groups[pool.Group] == nil {
+				continue
+			}
+			ref := dataplane.PoolRef{Tenant: id, Pool: f.Pool}
+			p := d.pools[ref]
+			if p == nil {
+				p = &poolDiagnosis{due: d.round}
+				d.pools[ref] = p
+			}
+			if p.seen != d.round || f.ID.Protocol == lb.TCP {
+				p.pool, p.group, p.frontend, p.seen = pool, t.Groups[pool.Group], f, d.round
+			}
+		}
+	}
+	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, p *poolDiagnosis) bool { return p.seen != d.round })
+}
+
+// checkPaths updates d.faults. A fault in a single round may be a handshake in progress.
+func (d *diagnoser) checkPaths() {
+	monitor, ok := d.o.Dataplane.(dataplane.PathMonitor)
+	if !ok {
+		return
+	}
+	observed, err := monitor.PathFaults()
+	if err != nil { // A concurrent change of the rules interrupts the read.
+		d.o.Logger.Debug("failed to read path faults", "err", err)
+		return
+	}
+	maps.DeleteFunc(d.observed, func(ref dataplane.PoolRef, fault dataplane.PathFault) bool { return observed[ref] != fault })
+	d.faults, d.observed = d.observed, observed
+}
+
+// checkTargets evaluates the health of every pool, and connects to those that have waited longest.
+func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
+	var working, failing []*poolDiagnosis
+	for _, p := range d.pools {
+		check := p.pool.Check
+		serving := func(m lb.Member) bool { return !m.Draining }
+		healthy := func(m lb.Member) bool { return serving(m) && health.Of(check, m.Address) != lb.Unhealthy }
+		switch first := slices.IndexFunc(p.group.Members, serving); {
+		case first < 0: // The manager reports this without delay.
+			p.reason = ""
+		case !slices.ContainsFunc(p.group.Members, healthy):
+			m := p.group.Members[first]
+			p.fail(now, clusterv1.ReasonNoHealthyTargets, fmt.Sprintf("finds that every target fails the health check %s, for example %s (%s)", check, m.Name, m.Address))
+		case p.frontend.ID.Protocol != lb.TCP, check.Kind == lb.CheckNone, check.Port == p.pool.Port:
+			p.reason = "" // A test connection is impossible, unwanted or redundant.
+		case p.reason != "":
+			failing = append(failing, p)
+		case p.due <= d.round:
+			working = append(working, p)
+		}
+	}
+	var wg sync.WaitGroup
+	for _, queue := range [][]*poolDiagnosis{working, failing} {
+		slices.SortFunc(queue, func(a, b *poolDiagnosis) int { return a.due - b.due })
+		for _, p := range queue[:min(len(queue), connectsPerRound)] {
+			p.due = d.round + connectRounds
+			wg.Go(func() { d.connect(p, health, now) })
+		}
+	}
+	wg.Wait()
+}
+
+// connect opens a test connection to the traffic port of the pool's suspect, or else of a random target.
+func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
+	targets := lb.Eligible(p.group, p.pool, health)
+	if len(targets) == 0 {
+		return
+	}
+	i := slices.IndexFunc(targets, func(m lb.Member) bool { return m.Address == p.suspect })
+	if i < 0 {
+		i = rand.N(len(targets))
+	}
+	m := targets[i]
+	check := lb.Check{Kind: lb.CheckTCP, Port: p.pool.Port, Timeout: connectTimeout, ProxyProtocol: p.frontend.ProxyProtocol}
+	err := d.o.Probe(lb.Probe{Check: check, Address: m.Address})
+	switch {
+	case err == nil:
+		p.reason, p.suspect = "", netip.Addr{}
+	case p.reason == clusterv1.ReasonTargetsUnreachable && p.suspect == m.Address:
+		p.last = now // Keep the message: errors that alternate must not cause writes.
+	default:
+		p.suspect = m.Address
+		p.fail(now, clusterv1.ReasonTargetsUnreachable, fmt.Sprintf("cannot connect to %s at %s (%v), although that target passes its health check",
+			m.Name, netip.AddrPortFrom(m.Address, check.Port), err))
+	}
+}

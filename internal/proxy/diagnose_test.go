@@ -1,0 +1,113 @@
+package proxy
+
+import (
+	"fmt"
+	"net/netip"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+func (d *fakeDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := map[dataplane.PoolRef]dataplane.PathFault{}
+	for tenant, s := range d.program.Tenants {
+		for id := range s.Pools {
+			out[dataplane.PoolRef{Tenant: tenant, Pool: id}] = d.fault
+		}
+	}
+	return out, nil
+}
+
+func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
+	for reason, c := range map[string]struct {
+		verdict   lb.Verdict
+		refuse    bool
+		fault     dataplane.PathFault
+		tolerated time.Duration
+	}{
+		clusterv1.ReasonNoHealthyTargets:   {verdict: lb.Unhealthy, tolerated: failureGrace},
+		clusterv1.ReasonTargetsUnreachable: {verdict: lb.Healthy, refuse: true, tolerated: failureGrace},
+		clusterv1.ReasonForwardingBlocked:  {verdict: lb.Healthy, fault: dataplane.ForwardDropped, tolerated: diagnoseInterval},
+		clusterv1.ReasonNoReturnPath:       {verdict: lb.Healthy, fault: dataplane.NoReplies, tolerated: diagnoseInterval},
+	} {
+		t.Run(reason, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var refuse atomic.Bool
+				w := unstarted(t)
+				w.probe = func(lb.Probe) error {
+					if refuse.Load() {
+						return syscall.ECONNREFUSED
+					}
+					return nil
+				}
+				w.start("")
+				defer w.stop()
+				l, a := loadBalancer("shop", "web", "192.0.2.1")
+				l.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256}
+				w.list(l, a, class(), targetGroup("shop", v1alpha1.Target{Name: "node-1", UID: "1", Addresses: []string{"10.0.0.1"}}))
+				settle(time.Second)
+				set := func(v lb.Verdict, refused bool, fault dataplane.PathFault) {
+					w.checker.find(v)
+					refuse.Store(refused)
+					w.dp.mu.Lock()
+					defer w.dp.mu.Unlock()
+					w.dp.fault = fault
+				}
+				expect := func(after time.Duration, want string) {
+					t.Helper()
+					settle(after)
+					got := ""
+					if r := w.report("shop"); r != nil && len(r.ServedWithout) > 0 {
+						got = r.ServedWithout[0].Problem.Reason
+					}
+					if got != want {
+						t.Fatalf("reported %q, want %q", got, want)
+					}
+				}
+				for range 2 { // A recovery restarts the grace period.
+					set(c.verdict, c.refuse, c.fault)
+					expect(c.tolerated, "")
+					expect(2*diagnoseInterval, reason)
+					version := w.report("shop").ResourceVersion
+					if expect(time.Minute, reason); w.report("shop").ResourceVersion != version {
+						t.Error("the report was rewritten although nothing changed")
+					}
+					set(lb.Healthy, false, "")
+					expect(diagnoseInterval, "")
+				}
+			})
+		})
+	}
+}
+
+func TestDiagnoserCoversAllPoolsWithinItsBudget(t *testing.T) {
+	const pools = 10 * connectsPerRound
+	s := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"nodes": {Members: []lb.Member{{Address: netip.MustParseAddr("10.0.0.1")}}}}}
+	for i := range pools {
+		id := lb.PoolID(fmt.Sprint(i))
+		s.Pools[id] = &lb.Pool{Group: "nodes", Port: uint16(30000 + i), Check: lb.Check{Kind: lb.CheckHTTP, Port: 10256}}
+		s.Frontends = append(s.Frontends, &lb.Frontend{ID: lb.FrontendID{LoadBalancer: string(id), Protocol: lb.TCP}, Pool: id})
+	}
+	var connects atomic.Int32
+	d := diagnoser{pools: map[dataplane.PoolRef]*poolDiagnosis{}}
+	d.o.Probe = func(lb.Probe) error { connects.Add(1); return syscall.ECONNREFUSED }
+	reported := 0
+	for round := range 25 {
+		reported = len(d.run(&lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": s}}, time.Now().Add(time.Duration(round)*diagnoseInterval)))
+		if n := connects.Swap(0); n > 2*connectsPerRound {
+			t.Fatalf("%d connections in round %d", n, round)
+		}
+	}
+	if reported != pools {
+		t.Errorf("%d of %d LoadBalancers are reported", reported, pools)
+	}
+}
