@@ -65,6 +65,8 @@ func TestUnallocatedPortsOfHostAddressStayOpen(t *testing.T) {
 			w.serve(8080, 11)
 			w.serveUDP(8080, 11)
 			w.serveOnHost("22")
+			// Complete offloaded checksums on egress, as a NIC would, so that the target verifies them.
+			w.run(w.host, "ethtool", "-K", "members", "tx", "off")
 			for _, assign := range []bool{false, true} {
 				b := newProgram().group("acme", "nodes", member(11, f.ipv6)).pool("acme", "web", "nodes", 8080)
 				for _, address := range []string{f.host, f.vip} {
@@ -94,6 +96,9 @@ func TestTargetOnProxyHost(t *testing.T) {
 			w.serve(8080, 11)
 			w.serveUDP(8080, 11)
 			w.serveOnHost("6443")
+			// Packets arrive with full checksums, and only the target verifies them.
+			w.run(w.client, "ethtool", "-K", "host", "tx", "off")
+			w.host.Set("netfilter/nf_conntrack_checksum", "0")
 			w.load(`table inet nodeports { chain prerouting { type nat hook prerouting priority dstnat
 				ip daddr 10.1.0.1 meta l4proto { tcp, udp } th dport 30080 dnat ip to 10.2.0.11:8080
 				ip6 daddr fd01::1 meta l4proto { tcp, udp } th dport 30080 dnat ip6 to [fd02::11]:8080

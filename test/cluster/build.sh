@@ -1,0 +1,74 @@
+#!/usr/bin/env bash
+# Builds bin/cluster: the programs and container images of the real-cluster tests. It needs
+# bin/image. Kubernetes comes from PATH if it is there, and otherwise from conda-forge.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+out=$PWD/bin/cluster root=$PWD/bin/cluster/rootfs repo=test.invalid
+export PATH=$PATH:/usr/sbin:/sbin CGO_ENABLED=0
+
+hack/deps.sh containerd runc /usr/lib/cni/bridge iptables nft ip
+
+if ! type kubeadm kubelet kubectl kube-{apiserver,controller-manager,scheduler,proxy} &>/dev/null; then
+  release=${KUBERNETES_VERSION:-1.34.3}
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/kubernetes-$release
+  if [ ! -e "$prefix/complete" ]; then
+    if ! type micromamba &>/dev/null; then
+      echo "Kubernetes not found: put the server binaries of release $release on PATH, or install micromamba" >&2
+      exit 1
+    fi
+    echo "installing Kubernetes $release in $prefix"
+    rm -rf "$prefix"
+    micromamba create -y -q -p "$prefix" -c conda-forge kubernetes-{server,node,client}="$release"
+    touch "$prefix/complete"
+  fi
+  PATH=$prefix/bin:$PATH
+fi
+version=$(kubeadm version -o short | grep -oE '^v[0-9.]+')
+
+stamp=$({ type -P kubeadm; echo "$version"; cat test/cluster/{build.sh,testpod/*} hack/kube/go.mod; } | cksum)
+[ "$(cat "$out/stamp" 2>/dev/null)" != "$stamp" ] || exit 0
+echo "building the images of Kubernetes $version"
+rm -rf "$out"
+mkdir -p "$out"/{bin,node,control-plane}
+echo -n "$version" >"$out/version"
+for p in kubeadm kubelet kubectl; do ln -s "$(type -P $p)" "$out/bin/"; done
+
+# add PROGRAM...: copies programs and their shared libraries into the next image. Some programs that
+# ldd calls static still need the ELF loader.
+add() {
+  local loader p l
+  loader=$(ldd /bin/sh | awk '$1 ~ /^\// {print $1}')
+  install -D "$loader" "$root$loader"
+  for p; do
+    p=$(type -P "$p")
+    install -Dt "$root/bin" "$p"
+    for l in $(ldd "$p" 2>/dev/null | awk '/=> \// {print $3}'); do install -Dt "$root/lib" "$l"; done
+  done
+}
+
+# pack FOLDER NAME TAG [FLAG...]: writes the next image.
+pack() {
+  tar -C "$root" -c . | bin/image -o "$out/$1/$2.tar" -tag "$repo/$2:$3" "${@:4}"
+  rm -r "$root"
+}
+
+go build -ldflags=-s -o "$out/bin/testpod" ./test/cluster/testpod
+add "$out/bin/testpod"
+pack node pause 1 -entrypoint 'testpod pause' -user 65535
+add "$out/bin/testpod"
+pack node echo 1 -entrypoint 'testpod serve'
+
+add kube-proxy nft ip{,6}tables{,-save,-restore}
+cp -a --parents /usr/lib/*/xtables /etc/protocols "$root"
+cp "/lib/$(uname -m)-linux-gnu/libm.so.6" "$root/lib" # for the "statistic" match
+mkdir "$root/usr/local"
+ln -s /bin "$root/usr/local/bin"
+pack node kube-proxy "$version"
+
+go build -C hack/kube -ldflags=-s -o "$root/bin/etcd" go.etcd.io/etcd/server/v3
+pack control-plane etcd 3.7.0
+for p in kube-{apiserver,controller-manager,scheduler}; do
+  add $p
+  pack control-plane $p "$version"
+done
+echo "$stamp" >"$out/stamp"

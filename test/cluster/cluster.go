@@ -1,0 +1,64 @@
+// Package cluster tests Fairlead on real Kubernetes clusters, with kubeadm, kubelet, containerd and
+// kube-proxy. Fairlead runs as Pods, from the image of `make image` and the manifests in config/.
+//
+// Tests use only a Provider, kubeconfigs and Hosts. Namespaces is the Provider that needs no
+// container engine; one for kind would implement Host with `docker exec`.
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os/exec"
+	"strings"
+)
+
+// EchoImage runs `testpod serve`. Every node has it, and the image fairlead:latest.
+const EchoImage = "test.invalid/echo:1"
+
+// Provider creates clusters on one network segment.
+type Provider interface {
+	// Create starts a cluster with kubeadm's default taints and labels. It may be called concurrently.
+	Create(ctx context.Context, name string, nodes int) (*Cluster, error)
+	// Client returns a host on the segment that has kubectl and belongs to no cluster.
+	Client() Host
+	// Close removes all clusters.
+	Close() error
+}
+
+// Host is a node or the client.
+type Host interface {
+	// Name returns the host name, which is also the name of its Node.
+	Name() string
+	// IP returns the address on the shared segment.
+	IP() netip.Addr
+	// Command returns a command that runs on the host as root.
+	Command(ctx context.Context, args ...string) *exec.Cmd
+	// Dial connects from the host to a numeric address.
+	Dial(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// Cluster is a running Kubernetes cluster.
+type Cluster struct {
+	Name string
+	// Kubeconfig is the path of an administrator's kubeconfig, for use on the client host.
+	Kubeconfig string
+	// Nodes lists the control plane node first.
+	Nodes []Host
+	// PodCIDR contains all Pod addresses. They are routable from the nodes of every cluster.
+	PodCIDR netip.Prefix
+}
+
+// Run runs a command on a host and returns its standard output without surrounding white space.
+// The error includes both output streams.
+func Run(ctx context.Context, h Host, stdin string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := h.Command(ctx, args...)
+	cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%s: %s: %w\n%s%s", h.Name(), strings.Join(args, " "), err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out)), err
+}

@@ -1,0 +1,202 @@
+package cluster
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"fairlead.dev/fairlead/internal/testkit/netns"
+)
+
+//go:embed kubeadm.yaml
+var kubeadmConfig string
+
+// Namespaces is a Provider whose nodes are sets of Linux namespaces (see node.sh). It needs root.
+//
+// The segment is 10.77.0.0/24 and has no route out. The client is 10.77.0.2. Node i of cluster n,
+// both from 1 to 9, is 10.77.0.ni and has the Pods 10.20n.i.0/24.
+type Namespaces struct {
+	root, dir, version string
+	client             *host
+
+	mu       sync.Mutex
+	network  *netns.Network
+	router   *netns.Namespace
+	nodes    []*host
+	clusters int
+}
+
+// NewNamespaces creates the segment and the client. The repository at root must contain the output
+// of `make cluster-images`.
+func NewNamespaces(root string) (*Namespaces, error) {
+	version, err := os.ReadFile(filepath.Join(root, "bin/cluster/version"))
+	if err != nil {
+		return nil, fmt.Errorf("%w; run `make cluster-images`", err)
+	}
+	p := &Namespaces{root: root, version: string(version), network: netns.New()}
+	if p.dir, err = os.MkdirTemp("", "fairlead-clusters"); err != nil {
+		return nil, err
+	}
+	p.router = p.network.Namespace("router")
+	p.router.Bridge("br0")
+	p.router.Address("br0", "10.77.0.1/24")
+	p.router.Set("bridge/bridge-nf-call-iptables", "0")
+	p.client = p.addHost("client", 2)
+	if err := p.network.Err(); err != nil {
+		return nil, errors.Join(fmt.Errorf("creating the network (needs root and the br_netfilter module): %w", err), p.Close())
+	}
+	return p, nil
+}
+
+// Client implements Provider.
+func (p *Namespaces) Client() Host { return p.client }
+
+// Close implements Provider.
+func (p *Namespaces) Close() error {
+	var errs []error
+	for _, h := range p.nodes {
+		if h.stop != nil {
+			errs = append(errs, h.stop())
+		}
+	}
+	p.network.Close()
+	return errors.Join(append(errs, os.RemoveAll(p.dir))...)
+}
+
+// Create implements Provider.
+func (p *Namespaces) Create(ctx context.Context, name string, size int) (*Cluster, error) {
+	c := &Cluster{Name: name, Kubeconfig: filepath.Join(p.dir, name+".kubeconfig")}
+	nodes, err := p.addNodes(c, size)
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range nodes {
+		if err := h.boot(filepath.Join(p.root, "test/cluster/node.sh"), c.PodCIDR); err != nil {
+			return nil, err
+		}
+		images := "fairlead.tar cluster/node/*"
+		if h == nodes[0] {
+			images += " cluster/control-plane/*"
+		}
+		script := `cd "$0/bin"; for f in ` + images + `; do ctr -n k8s.io images import $f; done`
+		if _, err := Run(ctx, h, "", "sh", "-ec", script, p.root); err != nil {
+			return nil, err
+		}
+	}
+	config := strings.NewReplacer("$NAME", name, "$VERSION", p.version, "$POD_CIDR", c.PodCIDR.String()).Replace(kubeadmConfig)
+	join, err := Run(ctx, nodes[0], config, "sh", "-ec", `
+		cat >/run/kubeadm.yaml
+		kubeadm init --config /run/kubeadm.yaml >&2 || { tail -n 30 /var/log/kubelet.log; exit 1; }
+		sed "s/kubernetes-admin@//; s/kubernetes-admin/$0-admin/" /etc/kubernetes/admin.conf >"$1"
+		kubeadm token create --print-join-command`, name, c.Kubeconfig)
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range nodes[1:] {
+		if _, err := Run(ctx, h, "", append(strings.Fields(join), "--skip-phases=preflight")...); err != nil {
+			return nil, err
+		}
+	}
+	_, err = Run(ctx, p.client, "", "sh", "-ec", `
+		export KUBECONFIG="$0"
+		kubectl wait node --all --for=condition=Ready --timeout=3m
+		kubectl -n kube-system rollout status daemonset/kube-proxy --timeout=3m`, c.Kubeconfig)
+	return c, err
+}
+
+// addNodes sets up the network of a cluster, with routes between the Pods of all nodes.
+func (p *Namespaces) addNodes(c *Cluster, size int) ([]*host, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.clusters++; p.clusters > 9 || size < 1 || size > 9 {
+		return nil, fmt.Errorf("cluster %s: the segment holds 9 clusters of 1 to 9 nodes", c.Name)
+	}
+	c.PodCIDR = netip.MustParsePrefix(fmt.Sprintf("10.20%d.0.0/16", p.clusters))
+	for i := 1; i <= size; i++ {
+		h := p.addHost(fmt.Sprintf("%s-%d", c.Name, i), 10*p.clusters+i)
+		h.podCIDR = fmt.Sprintf("10.20%d.%d.0/24", p.clusters, i)
+		h.ns.Set("ipv4/ip_forward", "1")
+		h.ns.Set("bridge/bridge-nf-call-iptables", "1")
+		for _, other := range p.nodes {
+			h.ns.Route(other.podCIDR, other.ip.String())
+			other.ns.Route(h.podCIDR, h.ip.String())
+		}
+		p.nodes, c.Nodes = append(p.nodes, h), append(c.Nodes, h)
+	}
+	return p.nodes[len(p.nodes)-size:], p.network.Err()
+}
+
+func (p *Namespaces) addHost(name string, octet int) *host {
+	h := &host{name: name, ip: netip.AddrFrom4([4]byte{10, 77, 0, byte(octet)}), ns: p.network.Namespace(name)}
+	h.env = []string{
+		"HOME=" + p.dir,
+		fmt.Sprintf("PATH=/usr/local/sbin:%[1]s/bin/cluster/bin:%[1]s/bin:%s:/usr/sbin:/sbin", p.root, os.Getenv("PATH")),
+	}
+	port := fmt.Sprint("port", octet)
+	p.router.Link(port, h.ns, "eth0")
+	p.router.Plug("br0", port)
+	h.ns.Address("eth0", h.ip.String()+"/24")
+	h.ns.Route("0.0.0.0/0", "10.77.0.1")
+	return h
+}
+
+type host struct {
+	name, podCIDR string
+	ip            netip.Addr
+	ns            *netns.Namespace
+	env           []string
+	// pid is the node's init process. It and stop are set by boot.
+	pid  string
+	stop func() error
+}
+
+func (h *host) Name() string { return h.name }
+
+func (h *host) IP() netip.Addr { return h.ip }
+
+func (h *host) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return h.ns.Dial(ctx, net.Dialer{}, network, address)
+}
+
+func (h *host) Command(ctx context.Context, args ...string) *exec.Cmd {
+	enter := []string{"--net=" + h.ns.Path()}
+	if h.pid != "" {
+		enter = append(enter, "--target="+h.pid, "--mount", "--uts", "--ipc", "--pid")
+	}
+	cmd := exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
+	cmd.Env = slices.Clone(h.env)
+	return cmd
+}
+
+func (h *host) boot(script string, clusterCIDR netip.Prefix) error {
+	cmd := h.Command(context.Background(), script)
+	cmd.Env = append(cmd.Env, "NAME="+h.name, "IP="+h.ip.String(), "POD_CIDR="+h.podCIDR, "CLUSTER_CIDR="+clusterCIDR.String())
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not interrupt the cleanup.
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	h.stop = func() error { return errors.Join(stdin.Close(), cmd.Wait()) }
+	if _, err := fmt.Fscan(stdout, &h.pid); err != nil {
+		return fmt.Errorf("node %s failed to boot: %w", h.name, err)
+	}
+	return nil
+}

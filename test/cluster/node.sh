@@ -1,0 +1,135 @@
+#!/usr/bin/env bash
+# Runs containerd and a kubelet in new mount, PID, UTS, IPC and cgroup namespaces, within the
+# caller's network namespace. Environment: NAME, IP, POD_CIDR (the node's) and CLUSTER_CIDR.
+#
+# It prints the PID of the node's init process once containerd is ready. When standard input closes,
+# it stops the node and removes its files and cgroups, so a killed test leaves nothing behind.
+set -euo pipefail
+
+await() {
+  for _ in {1..600}; do "$@" &>/dev/null && return || sleep .1; done
+  "$@"
+}
+
+# Prints "CONTROLLERS PATH" for each mounted cgroup v1 hierarchy, and nothing with cgroup v2.
+hierarchies() {
+  while IFS=: read -r _ controllers path; do
+    if [[ $controllers && -d /sys/fs/cgroup/${controllers#name=} ]]; then echo "$controllers $path"; fi
+  done </proc/self/cgroup
+}
+
+supervise() {
+  local groups=() g
+  dir=$(mktemp -d "/tmp/fairlead-$NAME.XXXXXX")
+  if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+    # With cgroup v2, a cgroup that has processes, such as the caller's, cannot delegate controllers.
+    echo '+cpu +cpuset +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control
+    groups=("/sys/fs/cgroup/${dir##*/}")
+  else
+    while read -r controllers path; do groups+=("/sys/fs/cgroup/${controllers#name=}$path/${dir##*/}"); done < <(hierarchies)
+  fi
+  dir=$dir unshare --mount --uts --ipc --pid --fork "$0" enter_cgroups "${groups[@]}" || true
+  rm -rf --one-file-system "$dir"
+  for g in "${groups[@]}"; do await find "$g" -depth -type d -delete; done
+}
+
+enter_cgroups() {
+  for g; do
+    mkdir "$g"
+    if [[ $g = */cpuset/* ]]; then for f in cpuset.{cpus,mems}; do cat "$g/../$f" >"$g/$f"; done; fi
+    echo $$ >"$g/cgroup.procs"
+  done
+  exec unshare --cgroup "$0" init
+}
+
+mount_sys() {
+  local v1=
+  [ -e /sys/fs/cgroup/cgroup.controllers ] || v1=$(hierarchies)
+  umount -l /sys
+  mount -t sysfs -o ro sysfs /sys
+  if [ -z "$v1" ]; then
+    mount -t cgroup2 cgroup2 /sys/fs/cgroup
+    mkdir /sys/fs/cgroup/init
+    echo 1 >/sys/fs/cgroup/init/cgroup.procs
+    echo '+cpu +cpuset +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control
+    return
+  fi
+  mount -t tmpfs tmpfs /sys/fs/cgroup
+  while read -r controllers _; do
+    mkdir "/sys/fs/cgroup/${controllers#name=}"
+    mount -t cgroup -o "${controllers/name=/none,name=}" cgroup "/sys/fs/cgroup/${controllers#name=}"
+  done <<<"$v1"
+}
+
+mount_files() {
+  mount -t tmpfs tmpfs /run
+  for p in etc usr opt; do
+    mkdir "$dir"/$p{,.work}
+    mount -t overlay -o "lowerdir=/$p,upperdir=$dir/$p,workdir=$dir/$p.work" overlay /$p
+  done
+  for p in lib log; do
+    mkdir "$dir/$p"
+    mount --bind "$dir/$p" /var/$p
+  done
+  # These sysctls are global. Make them read-only, and show the kubelet the values it requires.
+  for p in kernel vm fs; do mount --bind -o ro /proc/sys/$p /proc/sys/$p; done
+  for s in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
+    kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
+    f=$(mktemp -p /run)
+    echo "${s#*=}" >"$f"
+    mount --bind "$f" "/proc/sys/${s%=*}"
+  done
+  mount --make-rshared /
+}
+
+# configure changes the node's overlays of /etc and /usr, not the machine's files.
+configure() {
+  hostname "$NAME"
+  rm -rf /etc/{resolv.conf,hosts,machine-id,cni,kubernetes,fairlead}
+  touch /etc/resolv.conf
+  printf '127.0.0.1 localhost\n%s %s\n' "$IP" "$NAME" >/etc/hosts
+  md5sum <<<"$NAME" | cut -c-32 >/etc/machine-id
+  iptables -t nat -A POSTROUTING -s "$POD_CIDR" ! -d "$CLUSTER_CIDR" -j MASQUERADE
+  mkdir -p /etc/cni/net.d /etc/containerd /etc/kubernetes/manifests
+  cat >/etc/cni/net.d/bridge.conflist <<END
+{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "isDefaultGateway": true,
+  "hairpinMode": true, "ipam": {"type": "host-local", "subnet": "$POD_CIDR"}}]}
+END
+  cat >/etc/containerd/config.toml <<END
+version = 2
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "test.invalid/pause:1"
+restrict_oom_score_adj = true # lowering it needs CAP_SYS_RESOURCE
+cni.bin_dir = "/usr/lib/cni"
+END
+  # This is all that kubeadm needs of systemd.
+  install /dev/stdin /usr/local/sbin/systemctl <<'END'
+#!/bin/sh
+[ "$1 $2" = "restart kubelet" ] || exit 0
+touch /run/kubelet.enabled
+[ ! -e /run/kubelet.pid ] || kill "$(cat /run/kubelet.pid)" || true
+END
+}
+
+init() {
+  [ $$ = 1 ]
+  local pid
+  read -r pid _ </proc/self/stat
+  mount -t proc proc /proc
+  mount_sys
+  mount_files
+  configure
+  containerd &>/var/log/containerd.log &
+  while sleep .3; do
+    [ -e /run/kubelet.enabled ] || continue
+    kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/etc/kubernetes/kubelet.conf \
+      --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf &
+    echo $! >/run/kubelet.pid
+    wait $! || true
+  done &>/var/log/kubelet.log &
+  await test -S /run/containerd/containerd.sock
+  echo "$pid"
+  cat >/dev/null
+}
+
+"${@:-supervise}"

@@ -1,0 +1,72 @@
+// Command testpod is the workload of the real-cluster tests.
+//
+//	testpod pause    waits for SIGTERM, as the sandbox container
+//	testpod serve    answers HTTP and UDP on port 8080, in the format of package traffic
+//
+// After SIGTERM the server exits as soon as its held connections are closed.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+
+	"fairlead.dev/fairlead/internal/traffic"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	var held sync.WaitGroup
+	if os.Args[1] == "serve" {
+		go func() { log.Fatal(serveUDP()) }()
+		go func() { log.Fatal(serveHTTP(&held)) }()
+	}
+	<-ctx.Done()
+	held.Wait()
+}
+
+func answer(client, path string) []byte {
+	b, err := json.Marshal(traffic.Answer{Identity: traffic.Identity{Pod: os.Getenv("HOSTNAME")}, Client: client, Path: path})
+	if err != nil {
+		log.Fatal(err)
+	}
+	return append(b, '\n')
+}
+
+func serveHTTP(held *sync.WaitGroup) error {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { w.Write(answer(r.RemoteAddr, r.URL.Path)) })
+	mux.HandleFunc("/hold", func(w http.ResponseWriter, r *http.Request) {
+		held.Add(1)
+		defer held.Done()
+		conn, buffered, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\n\r\n%s", answer(r.RemoteAddr, r.URL.Path))
+		io.Copy(conn, buffered)
+	})
+	return http.ListenAndServe(":8080", mux)
+}
+
+func serveUDP() error {
+	conn, err := net.ListenPacket("udp", ":8080")
+	if err != nil {
+		return err
+	}
+	for buf := make([]byte, 1500); ; {
+		if n, from, err := conn.ReadFrom(buf); err == nil {
+			conn.WriteTo(answer(from.String(), string(buf[:n])), from)
+		}
+	}
+}
