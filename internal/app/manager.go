@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/controller/lead"
 	"fairlead.dev/fairlead/internal/machines"
 	"fairlead.dev/fairlead/internal/patience"
+	"fairlead.dev/fairlead/internal/proof"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -132,12 +133,16 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 	return l, nil
 }
 
-// hubUID reads who the hub is.
+// hubUID returns the UID of the hub's kube-system namespace. It fails if the hub's resource versions
+// are not integers, which prevents the manager from starting and from writing.
 func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 	n := &metav1.PartialObjectMetadata{}
 	n.SetGroupVersionKind(kit.NamespaceKind)
 	if err := hub.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, n); err != nil {
 		return "", fmt.Errorf("reading namespace %s: %w", metav1.NamespaceSystem, err)
+	}
+	if err := proof.CheckVersions(n.ResourceVersion); err != nil {
+		return "", err
 	}
 	return string(n.UID), nil
 }

@@ -1,6 +1,8 @@
 package app
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -8,7 +10,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proof"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
 // Tenants write TargetGroups by the thousand, each with as many annotations as the API server lets them: none of that stays
@@ -38,5 +43,17 @@ func TestManagersKeepNoAnnotationsOfTargetGroups(t *testing.T) {
 	plain := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"example.com/other": much}}}
 	if _, err := transform(plain); err != nil || len(plain.Annotations) > 0 {
 		t.Errorf("it keeps %d annotations, %v", len(plain.Annotations), err)
+	}
+}
+
+func TestManagerRejectsNonIntegerResourceVersions(t *testing.T) {
+	hub := interceptor.NewClient(nil, interceptor.Funcs{
+		Get: func(_ context.Context, _ client.WithWatch, _ client.ObjectKey, o client.Object, _ ...client.GetOption) error {
+			o.SetResourceVersion("a1")
+			return nil
+		},
+	})
+	if _, err := hubUID(t.Context(), hub); !errors.Is(err, proof.ErrUnorderedVersions) {
+		t.Errorf("got error %v, want %v", err, proof.ErrUnorderedVersions)
 	}
 }

@@ -28,8 +28,8 @@ const (
 	areaManagement = "management"
 )
 
-// oldestHub is the oldest minor version of Kubernetes whose resource versions may be compared, which proofs do.
-const oldestHub = 35
+// oldestTestedMinor is the oldest minor version of Kubernetes that Fairlead is tested with.
+const oldestTestedMinor = 34
 
 // aheadTolerance is how far a host's clock may be ahead of the hub's; by then its Leases look younger than they are.
 const aheadTolerance = 5 * time.Second
@@ -37,7 +37,7 @@ const aheadTolerance = 5 * time.Second
 // Diagnose judges whether all parts are there, can reach one another and may do what they must.
 func Diagnose(f *Facts) Report {
 	r := Report{Now: f.Now, Checks: []Check{}}
-	r.server(areaHub, "hub", f.Server, oldestHub)
+	r.server(areaHub, "hub", f.Server)
 	r.installed(f.Installed)
 	r.rights(f.Rights)
 	r.versions(f)
@@ -54,12 +54,19 @@ func Diagnose(f *Facts) Report {
 
 func (r *Report) add(c Check) { r.Checks = append(r.Checks, c) }
 
-func (r *Report) server(area, object string, s Server, oldest int) {
+func (r *Report) server(area, object string, s Server) {
 	c := Check{Area: area, Object: object, State: OK, Message: "Kubernetes " + s.Version}
-	if s.Major == 1 && s.Minor < oldest {
+	switch err := proof.CheckVersions(s.ResourceVersions...); {
+	case err != nil:
 		c.State = Broken
-		c.Message += fmt.Sprintf(" is too old: resource versions can't be compared before 1.%d, and what proxies say would prove nothing", oldest)
-		c.Fix = fmt.Sprintf("Upgrade its API server to Kubernetes 1.%d or newer.", oldest)
+		c.Message += ": " + err.Error()
+		c.Fix = "Use a hub that stores its objects in etcd. Fairlead compares resource versions to confirm that proxies have applied a change."
+	case s.Major == 1 && s.Minor < oldestTestedMinor:
+		c.State = Warning
+		c.Message += " is untested"
+		c.Fix = fmt.Sprintf("Upgrade the cluster to Kubernetes 1.%d or later.", oldestTestedMinor)
+	case len(s.ResourceVersions) > 0:
+		c.Message += "; resource versions are ordered integers"
 	}
 	r.add(c)
 }
@@ -276,7 +283,7 @@ const agentSilence = 3 * time.Minute
 // cluster looks at a tenant's own.
 func (r *Report) cluster(f *Facts) {
 	x := f.Cluster
-	r.server(areaTenant, "cluster", x.Server, 0)
+	r.server(areaTenant, "cluster", x.Server)
 	i := slices.IndexFunc(f.Tenants, func(t *v1alpha1.Tenant) bool { return t.Name == x.Tenant })
 	switch {
 	case i < 0 || x.UID == "":

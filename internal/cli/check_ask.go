@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
@@ -73,6 +74,9 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	if f.Objects, err = h.Everything(ctx); err != nil {
 		return nil, err
 	}
+	if f.Server.ResourceVersions, err = h.sampleResourceVersions(ctx); err != nil {
+		return nil, err
+	}
 	if f.AgentLeases, err = h.agentLeases(ctx); err != nil {
 		return nil, err
 	}
@@ -82,6 +86,23 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	}
 	f.Rights, err = a.rights(ctx, needs)
 	return f, err
+}
+
+// sampleResourceVersions returns resource versions whose order is known without a write: that of a
+// LoadBalancer if one exists, that of the list that contains it, and that of a later list.
+func (h *Hub) sampleResourceVersions(ctx context.Context) ([]string, error) {
+	var versions []string
+	for i := range 2 {
+		page := &clusterv1.LoadBalancerList{}
+		if err := h.client.List(ctx, page, client.Limit(1)); err != nil {
+			return nil, fmt.Errorf("listing loadbalancers: %w", err)
+		}
+		if i == 0 && len(page.Items) > 0 {
+			versions = append(versions, page.Items[0].ResourceVersion)
+		}
+		versions = append(versions, page.ResourceVersion)
+	}
+	return versions, nil
 }
 
 // agentLeases are the Leases of agents by namespace; nil: the reader may not see them.

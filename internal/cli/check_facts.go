@@ -46,6 +46,8 @@ type ManagementFacts struct {
 type Server struct {
 	Version      string
 	Major, Minor int
+	// ResourceVersions are samples from one resource, oldest first. Only the hub is sampled.
+	ResourceVersions []string
 }
 
 // Renewal is what a Lease of an agent says.

@@ -183,7 +183,7 @@ func answer[T any](t *testing.T, out string) T {
 }
 
 func testCheckWell(t *testing.T, s *site) {
-	s.eventually(t, s.cluster("check"), 0, "No trouble; 1 warning", "Proxy edge-1: live", "Tenant "+s.other.Name()+": its agent is at work", "it is bound to this cluster", "no fault found with 3 targets")
+	s.eventually(t, s.cluster("check"), 0, "No trouble; 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": its agent is at work", "it is bound to this cluster", "no fault found with 3 targets")
 	out, _ := s.run(t, s.cluster("check", "-o", "json")...)
 	r := answer[cli.Report](t, out)
 	lease := &coordinationv1.Lease{}

@@ -1,14 +1,14 @@
 package proof
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// Version is a resource version of one resource; they are comparable since
-// Kubernetes 1.35. 0: none.
+// Version is a resource version, comparable with others of the same resource. Zero means none.
 type Version uint64
 
 // ParseVersion reads a resource version; an empty one is 0.
@@ -21,6 +21,28 @@ func ParseVersion(s string) (Version, error) {
 		return 0, fmt.Errorf("resource version %q: must be a number", s)
 	}
 	return Version(v), nil
+}
+
+// ErrUnorderedVersions means that the hub's resource versions cannot be compared, so the manager
+// cannot determine whether a proxy has applied a change.
+var ErrUnorderedVersions = errors.New("the hub's API server must use ordered integers as resource versions")
+
+// CheckVersions returns an error that wraps ErrUnorderedVersions unless the versions, of one
+// resource and oldest first, are integers that never decrease. Kubernetes guarantees this from
+// 1.35 on. Earlier releases behave the same way when they store objects in etcd.
+func CheckVersions(versions ...string) error {
+	var previous Version
+	for _, s := range versions {
+		v, err := ParseVersion(s)
+		if err != nil {
+			return fmt.Errorf("%w, but returned %q", ErrUnorderedVersions, s)
+		}
+		if v < previous {
+			return fmt.Errorf("%w, but returned %d after %d", ErrUnorderedVersions, v, previous)
+		}
+		previous = v
+	}
+	return nil
 }
 
 // Vector is a version of each resource that proxies build from.

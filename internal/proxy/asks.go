@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proof"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -20,6 +21,7 @@ const (
 // confirm asks the hub, whenever that is in doubt, who it is.
 func (p *Proxy) confirm(ctx context.Context) {
 	failures := 0
+	var lastErr error
 	for {
 		q, doubted := p.inbox.Question()
 		if !doubted {
@@ -42,6 +44,8 @@ func (p *Proxy) confirm(ctx context.Context) {
 			if settled {
 				failures = 0 // What is in doubt now came up meanwhile.
 			}
+		} else if errors.Is(err, proof.ErrUnorderedVersions) && !errors.Is(lastErr, proof.ErrUnorderedVersions) {
+			p.o.Logger.Error("unsupported hub; keeping the last known configuration", "err", err)
 		} else if failures == 0 && ctx.Err() == nil {
 			p.o.Logger.Warn("hub can't be confirmed; nothing that it says is taken meanwhile", "err", err)
 		}
@@ -51,6 +55,7 @@ func (p *Proxy) confirm(ctx context.Context) {
 		case <-time.After(backoff(askFrom, askUpTo, failures)):
 		}
 		failures++
+		lastErr = err
 	}
 }
 

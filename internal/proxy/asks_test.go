@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proof"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -100,5 +102,24 @@ func TestAHubLacksAProxyOnlyIfItSaysSo(t *testing.T) {
 				t.Errorf("answer %+v, %v", a, err)
 			}
 		})
+	}
+}
+
+func TestProxyRejectsNonIntegerResourceVersions(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		io.WriteString(w, `{"apiVersion": "v1", "kind": "Namespace", "metadata": {"uid": "one", "resourceVersion": "a1"}}`)
+	}))
+	defer s.Close()
+	scheme := runtime.NewScheme()
+	if err := corev1.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+	hub, err := NewClient(&rest.Config{Host: s.URL}, scheme, "edge-1", func(string, error) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ask(t.Context(), hub, "edge-1"); !errors.Is(err, proof.ErrUnorderedVersions) {
+		t.Errorf("got error %v, want %v", err, proof.ErrUnorderedVersions)
 	}
 }

@@ -87,9 +87,8 @@ func (v Versions) Through() v1alpha1.Through {
 	}
 }
 
-// newer says that resource version a is later than b. Resource versions of one
-// resource are comparable since Kubernetes 1.35; "" is before all, and what is
-// no number is never newer.
+// newer reports whether resource version a is later than b, of the same resource. The empty
+// version precedes all others. Client.UID rejects a hub whose versions are not integers.
 func newer(a, b string) bool {
 	if b == "" {
 		return a != ""

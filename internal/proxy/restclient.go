@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proof"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -69,9 +70,14 @@ func do[T any, P interface {
 	return out, nil
 }
 
+// UID returns the UID of the hub's kube-system namespace. It fails if the hub's resource versions
+// are not integers, which prevents the proxy from applying that hub's configuration.
 func (c *Client) UID(ctx context.Context) (string, error) {
 	ns, err := do[corev1.Namespace](ctx, c.core.Get().Resource("namespaces").Name(metav1.NamespaceSystem))
 	if err != nil {
+		return "", err
+	}
+	if err := proof.CheckVersions(ns.ResourceVersion); err != nil {
 		return "", err
 	}
 	return string(ns.UID), nil
