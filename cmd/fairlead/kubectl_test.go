@@ -80,3 +80,9 @@ func TestCompletionScripts(t *testing.T) {
 		}
 	}
 }
+
+func TestVersionCommandMatchesFlag(t *testing.T) {
+	if got, want := linked(t, "fairlead", "version"), linked(t, "fairlead", "--version"); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
