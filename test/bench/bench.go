@@ -28,6 +28,10 @@ const (
 	otherClass = "example.com/other"
 	// patience bounds what must come to an end at all.
 	patience = 3 * time.Minute
+	// maxWritesPerChange bounds the API writes caused by a single change of a node or Service.
+	maxWritesPerChange = 10
+	// maxBurstCPUPercent bounds the share of a burst's CPU time that Fairlead's processes use.
+	maxBurstCPUPercent = 25
 )
 
 // bench is one run.
@@ -36,7 +40,8 @@ type bench struct {
 	options options
 	tenant  *fleet.Tenant
 	events  *events
-	figures []figure
+	// failures make the run fail after all measurements are done.
+	failures []error
 	// answered are the Services of the burst and the fill, by name.
 	inPlace int
 }

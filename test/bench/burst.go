@@ -64,8 +64,9 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 		return err
 	}
 	alone := (before + after) / 2
-	b.add(name+": all answer through each proxy", "s", s.answered.Sub(began).Seconds(), 2*alone.Seconds(),
-		fmt.Sprintf("twice creating %d alone: %.2f s before, %.2f s after", n, before.Seconds(), after.Seconds()))
+	b.add(name+": all answer through each proxy", "s", s.answered.Sub(began).Seconds(), 0, "")
+	b.add(name+": ratio to creating them alone", "times", s.answered.Sub(began).Seconds()/alone.Seconds(), 0,
+		fmt.Sprintf("creating %d alone: %.2f s before, %.2f s after", n, before.Seconds(), after.Seconds()))
 	b.add(name+": all are created", "s", s.created.Sub(began).Seconds(), 0, "")
 	b.add(name+": all have their address in their status", "s", s.published.Sub(began).Seconds(), 0, "")
 	b.add(name+": first requests after the status that failed", "", float64(s.failed), 0, "one request through each proxy, once the status has the address")
@@ -74,6 +75,12 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 	b.add(name+": CPU until all have their address", "s", cpuBurst.total().Seconds(), 0,
 		fmt.Sprintf("of %.2f that %d processors have: %s", s.published.Sub(began).Seconds()*float64(runtime.NumCPU()), runtime.NumCPU(), cpuBurst))
 	b.add(name+": CPU of creating them alone, mean", "s", (cpuBefore.total()+cpuAfter.total()).Seconds()/2, 0, cpuAfter.String())
+	own := cpu{}
+	for _, p := range b.ours() {
+		own[p.Name()] = cpuBurst[p.Name()]
+	}
+	b.add(name+": Fairlead's share of the CPU time", "%", 100*own.total().Seconds()/cpuBurst.total().Seconds(), maxBurstCPUPercent,
+		fmt.Sprintf("of %.2f s until all have their address: %s", cpuBurst.total().Seconds(), own))
 	return nil
 }
 

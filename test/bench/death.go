@@ -13,6 +13,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/fleet"
 	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/internal/testkit/netns"
 	"fairlead.dev/fairlead/internal/traffic"
 	v1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -29,6 +30,22 @@ const (
 	// mostDeath: two checks 2 s apart that nobody answers within 1 s, after up to 2 s; a tenth of that by chance, and a moment.
 	mostDeath = 6 * time.Second
 )
+
+// checkDeathPrerequisites returns an error if measureDeaths cannot run on this machine.
+func checkDeathPrerequisites() error {
+	network := netns.New()
+	defer network.Close()
+	network.Namespace("probe")
+	if err := network.Err(); err != nil {
+		return err
+	}
+	for _, command := range []string{"nft", "nsenter"} {
+		if _, err := exec.LookPath(command); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // measureDeaths has a node die under each data plane, in fleets of their own.
 func (b *bench) measureDeaths(ctx context.Context) error {

@@ -3,9 +3,8 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"io"
+	"os"
 	"slices"
-	"text/tabwriter"
 	"time"
 )
 
@@ -21,46 +20,38 @@ type figure struct {
 }
 
 func (b *bench) add(name, unit string, measured, bound float64, because string) {
-	b.figures = append(b.figures, figure{name, measured, bound, unit, because, bound == 0 || measured <= bound})
+	b.record(figure{name, measured, bound, unit, because, bound == 0 || measured <= bound})
 }
 
-// report prints the figures; an error says which miss.
-func (b *bench) report(w io.Writer, format string) error {
-	missed := []string{}
-	for _, f := range b.figures {
-		if !f.Pass {
-			missed = append(missed, f.Name)
-		}
+// record prints a result immediately, so that a later failure does not lose it.
+func (b *bench) record(f figure) {
+	if !f.Pass {
+		b.failures = append(b.failures, fmt.Errorf("bound exceeded: %s", f.Name))
 	}
-	if format == "json" {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		if err := e.Encode(b.figures); err != nil {
-			return err
-		}
-	} else if err := b.table(w); err != nil {
-		return err
+	if b.options.output != "json" {
+		fmt.Println(f)
+	} else if err := json.NewEncoder(os.Stdout).Encode(f); err != nil {
+		b.failures = append(b.failures, fmt.Errorf("printing %q: %w", f.Name, err))
 	}
-	if len(missed) > 0 {
-		return fmt.Errorf("%d figures miss their bound: %q", len(missed), missed)
-	}
-	return nil
 }
 
-func (b *bench) table(w io.Writer) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "FIGURE\tMEASURED\tBOUND\t\tBECAUSE")
-	for _, f := range b.figures {
-		bound, verdict := "", ""
-		if f.Bound != 0 {
-			bound, verdict = fmt.Sprintf("%.4g %s", f.Bound, f.Unit), "ok"
-			if !f.Pass {
-				verdict = "MISSED"
-			}
-		}
-		fmt.Fprintf(t, "%s\t%.4g %s\t%s\t%s\t%s\n", f.Name, f.Measured, f.Unit, bound, verdict, f.Because)
+// String formats the result as one line.
+func (f figure) String() string {
+	status, value := "", fmt.Sprintf("%.4g", f.Measured)
+	if f.Unit != "" {
+		value += " " + f.Unit
 	}
-	return t.Flush()
+	if f.Bound != 0 {
+		status = "ok"
+		value += fmt.Sprintf(", at most %.4g", f.Bound)
+	}
+	if !f.Pass {
+		status = "MISSED"
+	}
+	if f.Because != "" {
+		value += " (" + f.Because + ")"
+	}
+	return fmt.Sprintf("%-6s %s = %s", status, f.Name, value)
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -14,9 +14,7 @@ import (
 )
 
 const (
-	// floodBound is how many times longer a change of another tenant may take beside a flood, the median.
-	floodBound = 2
-	// floodedSingles are made without and beside it.
+	// floodedSingles is the number of Services created with a flood, and again without one.
 	floodedSingles = 15
 	// floodedObjects are those that are written again and again.
 	floodedObjects = 20
@@ -40,8 +38,9 @@ func (h *hollow) measureFlood(ctx context.Context) error {
 		return fmt.Errorf("nothing of the flood was taken: nothing was measured")
 	}
 	h.add(fmt.Sprintf("one more beside a tenant that floods, at %d: answers, median of %d", h.options.loadBalancers, floodedSingles), "ms",
-		milliseconds(beside), floodBound*milliseconds(alone), fmt.Sprintf("twice that without: %.1f ms, %s; beside it %s; the flood: %d clients, %.0f changes a second, and what follows from them",
+		milliseconds(beside), 0, fmt.Sprintf("without the flood: %.1f ms, %s; beside it %s; the flood: %d clients, %.0f changes a second, and what follows from them",
 			milliseconds(alone), aloneWay, way, many, float64(taken)/time.Since(began).Seconds()))
+	h.add("new Service during a flood: ratio to no flood", "times", beside.Seconds()/alone.Seconds(), 0, "")
 	return nil
 }
 

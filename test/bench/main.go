@@ -3,7 +3,7 @@
 // need in the same run for nothing but creating objects and seeing them in a
 // watch, so that figures of two machines, or of a busy one, can be compared.
 //
-//	fleet ─▶ burst, fill, one more, node ─▶ figures, each with its bound ─▶ table or JSON
+//	fleet ─▶ burst, fill, one more, node ─▶ figures, each with its bound ─▶ text or JSON
 //
 // With -scale it fills the hub with tenants whose clusters are not there, up to what a fleet is to bear, and looks
 // at one more, at rest and at restarts.
@@ -11,6 +11,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -29,8 +30,9 @@ import (
 
 // What is measured by default.
 const (
-	parts      = "bursts,single,node,death"
-	scaleParts = "more,rest,restarts,nodes,flood"
+	unprivilegedParts = "bursts,single,node"
+	parts             = unprivilegedParts + ",death"
+	scaleParts        = "more,rest,restarts,nodes,flood"
 	// scalePart is what -scale measures, instead of all else.
 	scalePart = "scale"
 )
@@ -57,7 +59,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	o := options{}
-	flag.StringVar(&o.output, "o", "table", "output: table or json")
+	flag.StringVar(&o.output, "o", "text", "output format, one line per result: text or json")
 	flag.StringVar(&o.profile, "profile", "", "directory for CPU profiles of our processes and the API servers, during burst, singles, fills, one more of a scale, rest and flood; then leave restarts out of -parts")
 	flag.StringVar(&o.kube, "kube", "", "path of the kube binary (default: $FAIRLEAD_KUBE, else bin/kube)")
 	flag.StringVar(&o.parts, "parts", "", "what is measured (default "+parts+", of which single and node fill up first, and death needs root and nft; with -scale, which fills up in any case, "+scaleParts+")")
@@ -76,8 +78,8 @@ func main() {
 }
 
 func run(ctx context.Context, o options) (err error) {
-	if o.output != "table" && o.output != "json" {
-		return fmt.Errorf("-o %q: must be table or json", o.output)
+	if o.output != "text" && o.output != "json" {
+		return fmt.Errorf("-o %q: must be text or json", o.output)
 	}
 	if o.tenants < 1 || o.tenants > 100 || o.loadBalancers < o.tenants {
 		return fmt.Errorf("-tenants %d, -load-balancers %d: must be 1 to 100, and one or more for each", o.tenants, o.loadBalancers)
@@ -86,6 +88,15 @@ func run(ctx context.Context, o options) (err error) {
 		o.parts = scaleParts
 	} else if o.parts == "" {
 		o.parts = parts
+		if os.Geteuid() != 0 {
+			say("not running as root: omitting the node failure measurement (-parts death)")
+			o.parts = unprivilegedParts
+		}
+	}
+	if !o.scale && slices.Contains(strings.Split(o.parts, ","), "death") {
+		if err := checkDeathPrerequisites(); err != nil {
+			return fmt.Errorf("measuring a node failure requires root, nft and nsenter (omit it with -parts): %w", err)
+		}
 	}
 	dir, err := os.MkdirTemp("", "fairlead-bench-")
 	if err != nil {
@@ -129,7 +140,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"death", "a node's death, in network namespaces, for each data plane", b.measureDeaths},
 		{scalePart, fmt.Sprintf("%d hollow tenants with %d LoadBalancers", o.tenants, o.loadBalancers), b.measureScale},
 	} {
-		if !slices.ContainsFunc(strings.Split(part.of, ","), b.measures) {
+		if o.scale != (part.of == scalePart) || !slices.ContainsFunc(strings.Split(part.of, ","), b.measures) {
 			continue
 		}
 		say("%6s %s", time.Since(began).Round(time.Second), part.doing)
@@ -140,7 +151,7 @@ func run(ctx context.Context, o options) (err error) {
 	if deaths := f.TakeDeaths(); len(deaths) > 0 {
 		return fmt.Errorf("programs died unasked: %v", deaths)
 	}
-	return b.report(os.Stdout, o.output)
+	return errors.Join(b.failures...)
 }
 
 // measures says that a part was asked for.

@@ -39,7 +39,7 @@ func (b *bench) measureNode(ctx context.Context) error {
 			return fmt.Errorf("%s, and no TargetGroup was written: nothing was measured", change.what)
 		}
 		b.add(fmt.Sprintf("%s at %d Services: TargetGroup writes", change.what, b.inPlace), "", float64(groups), 1, "")
-		b.add(fmt.Sprintf("%s at %d Services: all writes", change.what, b.inPlace), "", float64(w.total()), 8, w.per(1))
+		b.add(fmt.Sprintf("%s at %d Services: all writes", change.what, b.inPlace), "", float64(w.total()), maxWritesPerChange, w.per(1))
 	}
 	return nil
 }

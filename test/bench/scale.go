@@ -211,7 +211,7 @@ func (b *bench) measureRest(ctx context.Context) error {
 		return err
 	}
 	name := fmt.Sprintf("at rest at %d", b.options.loadBalancers)
-	b.figures = append(b.figures, figure{name + ": writes but of Leases", float64(w.total()), 0, "", "none may be; " + w.per(1), w.total() == 0})
+	b.record(figure{name + ": writes but of Leases", float64(w.total()), 0, "", "none may be; " + w.per(1), w.total() == 0})
 	b.add(name+": manager, agent and proxies", "of a processor", share, mostAtRest, fmt.Sprintf("CPU seconds in %s: %s", b.options.rest, all))
 	return nil
 }
@@ -283,7 +283,7 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 	if len(lost) > 0 {
 		because += "; first " + lost[0]
 	}
-	h.figures = append(h.figures, figure{fmt.Sprintf("a planned restart at %d: connections lost of %d open", h.options.loadBalancers, heldOpen), float64(len(lost)), 0, "", because, len(lost) == 0})
+	h.record(figure{fmt.Sprintf("a planned restart at %d: connections lost of %d open", h.options.loadBalancers, heldOpen), float64(len(lost)), 0, "", because, len(lost) == 0})
 
 	served, err := h.someServed(ctx)
 	if err != nil {

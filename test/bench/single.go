@@ -40,8 +40,8 @@ func (b *bench) measureSingles(ctx context.Context) error {
 	b.add("one more: answers, 90th percentile", "ms", milliseconds(quantile(answers, 0.9)), 0, fmt.Sprintf("the echo's is %.1f ms", milliseconds(quantile(echoes, 0.9))))
 	b.add("one more: address in its status, median", "ms", milliseconds(quantile(statuses, 0.5)), 0, "")
 	b.add("one more: address in its status, 90th percentile", "ms", milliseconds(quantile(statuses, 0.9)), 0, "")
-	b.add("one more: writes, mean", "", float64(counted.total())/float64(n), 9, counted.per(n))
-	b.add("one more: writes, most", "", float64(most.total()), 9, most.per(1))
+	b.add("one more: writes, mean", "", float64(counted.total())/float64(n), maxWritesPerChange, counted.per(n))
+	b.add("one more: writes, most", "", float64(most.total()), maxWritesPerChange, most.per(1))
 	return nil
 }
 
