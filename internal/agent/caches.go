@@ -12,6 +12,7 @@ import (
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/fields"
@@ -32,6 +33,7 @@ func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"leases":        coordinationv1.SchemeGroupVersion.WithKind("Lease"),
 		"events":        eventsv1.SchemeGroupVersion.WithKind("Event"),
 
+		"endpointslices":        discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"),
 		"clusterendpoints":      clusterv1.GroupVersion.WithKind("ClusterEndpoint"),
 		"externalcontrolplanes": controlplanev1.GroupVersion.WithKind("ExternalControlPlane"),
 		"unmanagedclusters":     infrav1.GroupVersion.WithKind("UnmanagedCluster"),
@@ -131,6 +133,7 @@ func known(ctx context.Context, tenant, hub informers, mirrors bool) error {
 	}
 	all := []read{
 		{"the tenant's cluster", tenant, &v1.Service{}}, {"the tenant's cluster", tenant, &v1.Node{}},
+		{"the tenant's cluster", tenant, &discoveryv1.EndpointSlice{}},
 		{"the hub", hub, &clusterv1.LoadBalancer{}}, {"the hub", hub, &v1alpha1.TargetGroup{}},
 	}
 	if mirrors {

@@ -33,7 +33,7 @@ func TestBothClustersAreWaitedFor(t *testing.T) {
 		if err := known(t.Context(), tenant, hub, false); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if c.want == nil && (!slices.Equal(tenant.asked, []string{"*v1.Service", "*v1.Node"}) || !slices.Equal(hub.asked, []string{"*v1beta1.LoadBalancer", "*v1alpha1.TargetGroup"})) {
+		if c.want == nil && (!slices.Equal(tenant.asked, []string{"*v1.Service", "*v1.Node", "*v1.EndpointSlice"}) || !slices.Equal(hub.asked, []string{"*v1beta1.LoadBalancer", "*v1alpha1.TargetGroup"})) {
 			t.Errorf("of the tenant's cluster %q, of the hub %q", tenant.asked, hub.asked)
 		}
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/event"
 )
 
 // defaults knows the class of Services that name none, so that the manager need not write it.
@@ -21,6 +23,10 @@ type defaults struct {
 	synced atomic.Bool
 	// changed is told of each change of the Tenant.
 	changed func()
+	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
+	lastTargetType atomic.Value
+	// targetTypeChanged buffers one notification.
+	targetTypeChanged chan event.GenericEvent
 }
 
 // Start fills the cache until ctx ends.
@@ -33,7 +39,7 @@ func (d *defaults) Start(ctx context.Context) error {
 		if _, tenants := kind.(*v1alpha1.Tenant); !tenants {
 			continue
 		}
-		if _, err := informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{UpdateFunc: d.update}); err != nil {
+		if _, err := informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{AddFunc: d.observe, UpdateFunc: d.update}); err != nil {
 			return fmt.Errorf("watching the Tenant: %w", err)
 		}
 	}
@@ -41,8 +47,30 @@ func (d *defaults) Start(ctx context.Context) error {
 	return d.hub.Start(ctx)
 }
 
+// observe records the Tenant's target type.
+func (d *defaults) observe(obj any) {
+	t, ok := obj.(*v1alpha1.Tenant)
+	if !ok {
+		return
+	}
+	if next := cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort); next != d.targetType() {
+		d.lastTargetType.Store(next)
+		select {
+		case d.targetTypeChanged <- event.GenericEvent{Object: t}:
+		default:
+		}
+	}
+}
+
+// targetType returns the Tenant's target type, or "" if it is not known yet.
+func (d *defaults) targetType() v1alpha1.TargetType {
+	t, _ := d.lastTargetType.Load().(v1alpha1.TargetType)
+	return t
+}
+
 // update tells of what concerns more than classes.
 func (d *defaults) update(old, next any) {
+	d.observe(next)
 	before, ok := old.(*v1alpha1.Tenant)
 	after, ok2 := next.(*v1alpha1.Tenant)
 	if ok && ok2 && (before.Cluster() != after.Cluster() || before.Status.HubEpoch != after.Status.HubEpoch) {

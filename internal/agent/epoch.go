@@ -89,7 +89,11 @@ func (e *epochs) round(ctx context.Context) (wrote int64, err error) {
 		n += mirrored
 	}
 	backends := map[string]*v1alpha1.TargetGroup{}
+	pods := map[client.ObjectKey][]v1alpha1.TargetGroup{}
 	for i := range groups.Items {
+		if key, ok := service.PodGroupOwner(&groups.Items[i]); ok {
+			pods[key] = append(pods[key], groups.Items[i])
+		}
 		backends[groups.Items[i].Name] = &groups.Items[i]
 	}
 	have := map[string]*clusterv1.LoadBalancer{}
@@ -108,7 +112,7 @@ func (e *epochs) round(ctx context.Context) (wrote int64, err error) {
 		writers.Go(func() {
 			for s := range queue {
 				name := service.Name(service.Key(s))
-				did, err := e.mend(ctx, s, have[name], backends[name])
+				did, err := e.mend(ctx, s, have[name], backends[name], pods[service.Key(s)])
 				if err != nil {
 					failed.Store(&err)
 				}
@@ -131,11 +135,14 @@ func (e *epochs) round(ctx context.Context) (wrote int64, err error) {
 
 // mend writes the LoadBalancer of a Service that should have one where l, the hub's, is not as it should be, and so with g, the
 // TargetGroup of its own. What is being replaced, is another's, or is refused for good isn't waited for.
-func (e *epochs) mend(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup) (did bool, err error) {
+func (e *epochs) mend(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, pods []v1alpha1.TargetGroup) (did bool, err error) {
 	if service.Decide(e.services.filter, s, l) != service.Serve || l != nil && (l.DeletionTimestamp != nil || !service.MadeFrom(l, s)) {
 		return false, nil
 	}
-	want := e.services.want(s, l)
+	want, err := e.services.want(ctx, s, l)
+	if err != nil {
+		return false, err
+	}
 	if l != nil && want.Reborn(l) {
 		return false, nil
 	}
@@ -145,6 +152,17 @@ func (e *epochs) mend(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalan
 		if _, did, _, err = e.services.backends.ensure(ctx, s, l, g); err != nil && !lasting(err) {
 			return false, err
 		}
+	}
+	if set := service.PodSet(&want.Spec); set != "" {
+		have := inPodSet(pods, set)
+		if _, err := e.services.syncPodGroups(ctx, service.Key(s), want, have); err != nil {
+			if lasting(err) {
+				return false, nil
+			}
+			return false, err
+		}
+		// Updates do not count, or constant Pod churn would keep the resync from finishing.
+		did = len(have) == 0
 	}
 	if l != nil && want.Same(l) {
 		return did, nil

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -53,7 +54,10 @@ func (r *services) orphan(ctx context.Context, key types.NamespacedName, l *clus
 // orphanGroup deletes the TargetGroup of a Service that is gone, once the LoadBalancer is.
 func (r *services) orphanGroup(ctx context.Context, key types.NamespacedName) error {
 	g, err := r.backends.group(ctx, key, r.hub)
-	if err != nil || g == nil {
+	if err != nil {
+		return err
+	}
+	if pods, err := r.podGroups(ctx, key); err != nil || g == nil && len(pods) == 0 {
 		return err
 	}
 	if err := r.tenantLive.Get(ctx, key, &v1.Service{}); !apierrors.IsNotFound(err) {
@@ -66,8 +70,8 @@ func (r *services) orphanGroup(ctx context.Context, key types.NamespacedName) er
 	if l, err := r.loadBalancer(ctx, service.Name(key), r.hubLive); err != nil || l != nil {
 		return err
 	}
-	r.log.Info("deleting a target group whose service is gone", "service", key, "targetgroup", g.Name)
-	return r.backends.drop(ctx, key)
+	r.log.Info("deleting the target groups of a deleted service", "service", key)
+	return errors.Join(r.backends.drop(ctx, key), r.deletePodGroups(ctx, key, ""))
 }
 
 // hold says on a LoadBalancer until when it is held, and tells it once for all of them.

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/service"
 	"fairlead.dev/fairlead/internal/yield"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -58,6 +60,7 @@ type services struct {
 	gone          *observed[types.NamespacedName]
 	propagation   *propagation
 	backends      *backends
+	podWrites     *memory[struct{}] // the last write to a Pod TargetGroup, by Service
 	// way is the LoadBalancers': in a burst, what is written to Services comes behind them.
 	way *yield.Way[types.NamespacedName]
 }
@@ -92,7 +95,7 @@ func (r *services) Reconcile(ctx context.Context, req reconcile.Request) (reconc
 		return r.release(ctx, s, l)
 	}
 	r.propagation.forget(req.NamespacedName)
-	return reconcile.Result{}, nil
+	return reconcile.Result{}, r.deletePodGroups(ctx, req.NamespacedName, "")
 }
 
 func (r *services) loadBalancer(ctx context.Context, name string, from client.Reader) (*clusterv1.LoadBalancer, error) {
@@ -121,7 +124,10 @@ func (r *services) serve(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 			Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this Service: rename the Service, or ask the hub's operator", l.Name)}})
 		return reconcile.Result{}, err
 	}
-	want := r.want(s, l)
+	want, err := r.want(ctx, s, l)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
 	if l != nil && want.Reborn(l) {
 		r.log.Info("class changed, releasing", "service", service.Key(s), "loadbalancer", l.Name)
 		return r.release(ctx, s, l)
@@ -185,8 +191,18 @@ func (r *services) write(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 			want.Problems = append(want.Problems, *problem)
 		}
 	}
-	if wait, err = r.ensure(ctx, s, l, *want); err == nil {
+	set := service.PodSet(&want.Spec)
+	if set != "" {
+		wait, err = r.writePods(ctx, s, l, want)
+	} else {
+		wait, err = r.ensure(ctx, s, l, *want)
+	}
+	if err == nil {
 		err = r.unhold(ctx, l)
+	}
+	// The previous Pod targets stay until every live proxy has switched.
+	if err == nil && wait == 0 && l != nil && service.Programmed(l) {
+		err = r.deletePodGroups(ctx, service.Key(s), set)
 	}
 	if err == nil && wait == 0 && !want.Fronts {
 		err = r.backends.drop(ctx, service.Key(s)) // from when it was served otherwise
@@ -231,16 +247,27 @@ func (r *services) propagated(s *v1.Service, v service.Verdict) {
 }
 
 // want is what a Service wants of the hub, which has l.
-func (r *services) want(s *v1.Service, l *clusterv1.LoadBalancer) service.Wanted {
+func (r *services) want(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (service.Wanted, error) {
 	asked, _ := r.filter.Class(s)
-	want := service.Want(s, asked, l)
-	if r.filter.Fronts(s) {
+	targetType, problems := service.TargetType(s, r.defaults.targetType(), l)
+	var want service.Wanted
+	switch {
+	case r.filter.Fronts(s):
 		want = service.Front(s, asked, l)
+	case targetType == v1alpha1.TargetTypePod:
+		list := &discoveryv1.EndpointSliceList{}
+		if err := r.tenant.List(ctx, list, client.MatchingFields{serviceIndex: service.Key(s).String()}); err != nil {
+			return want, fmt.Errorf("listing EndpointSlices of Service %s: %w", service.Key(s), err)
+		}
+		want = service.WantPods(s, asked, l, list.Items)
+	default:
+		want = service.Want(s, asked, l)
 	}
+	want.Problems = append(want.Problems, problems...)
 	if l == nil || !want.Reborn(l) {
 		r.className(&want, l)
 	}
-	return want
+	return want, nil
 }
 
 // className fills in the class where the Service names none: as it is, else the hub's default

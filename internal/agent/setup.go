@@ -112,7 +112,7 @@ func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(c
 		return nil, fmt.Errorf("making the cache of classes: %w", err)
 	}
 	l.newest = newest(hub.GetCache(), o.HubNamespace)
-	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.soon}
+	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.soon, targetTypeChanged: make(chan event.GenericEvent, 1)}
 	events := newRecorder(mgr.GetClient(), o.Instance, o.Logger, m)
 	n, err := setupNodes(mgr, hub, o, m, b, events)
 	if err != nil {
@@ -150,7 +150,7 @@ func setupServices(mgr manager.Manager, hub cluster.Cluster, o Options, m *metri
 		hub: hub.GetClient(), hubLive: hub.GetAPIReader(),
 		namespace: o.HubNamespace, filter: o.Filter, defaults: d, events: events, log: o.Logger, metrics: m,
 		services: newMemory[struct{}](), loadBalancers: newMemory[service.Wanted](), waiting: newSince(), failing: newSince(), refused: newSince(),
-		gone: newObserved[types.NamespacedName](), clusterUID: b.clusterUID, propagation: newPropagation(m.propagated),
+		gone: newObserved[types.NamespacedName](), clusterUID: b.clusterUID, propagation: newPropagation(m.propagated), podWrites: newMemory[struct{}](),
 		backends: &backends{hub: hub.GetClient(), hubLive: hub.GetAPIReader(), namespace: o.HubNamespace, memory: newMemory[v1alpha1.TargetGroupSpec](), emptied: newObserved[types.NamespacedName](), metrics: m},
 	}
 	c, err := newController("services", mgr, newRetrying(r, "service", o.Logger), workers)
@@ -180,6 +180,9 @@ func setupServices(mgr manager.Manager, hub cluster.Cluster, o Options, m *metri
 		},
 	})); err != nil {
 		return nil, fmt.Errorf("watching TargetGroups of Services: %w", err)
+	}
+	if err := r.watchPods(c, mgr.GetCache(), hub.GetCache()); err != nil {
+		return nil, fmt.Errorf("watching Pod targets: %w", err)
 	}
 	return r, nil
 }

@@ -376,6 +376,10 @@ func publishedRung(o *Objects, namespace string, key types.NamespacedName, l *cl
 	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
 	case len(missing) == 0:
 		r.State, r.Message = OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
+		// Only the agent knows about Pods that it left out.
+		if c != nil && c.Reason != clusterv1.ReasonProgrammed && service.PodSet(&l.Spec) != "" {
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
+		}
 	default:
 		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s doesn't show %s yet", where, strings.Join(missing, ", "))
 		if t := o.tenantOf(namespace); t != nil {

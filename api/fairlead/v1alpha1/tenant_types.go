@@ -30,6 +30,18 @@ type TenantQuota struct {
 	Targets *int32 `json:"targets,omitempty"`
 }
 
+// TargetType selects where proxies send the traffic of a Service.
+//
+// +kubebuilder:validation:Enum=NodePort;Pod
+type TargetType string
+
+const (
+	// TargetTypeNodePort sends traffic to the Service's node ports.
+	TargetTypeNodePort TargetType = "NodePort"
+	// TargetTypePod sends traffic to the Pod IPs in the Service's EndpointSlices.
+	TargetTypePod TargetType = "Pod"
+)
+
 // TenantSpec says what a tenant cluster may do.
 type TenantSpec struct {
 	// Namespace of the hub that belongs to this Tenant. Default: its name. Immutable.
@@ -54,6 +66,10 @@ type TenantSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="targetCIDRs must be CIDRs, such as 10.1.0.0/16"
 	// +listType=atomic
 	TargetCIDRs []string `json:"targetCIDRs,omitempty"`
+	// targetType applies to Services without the fairlead.dev/target-type annotation. Pod requires
+	// Pod IPs that are routable from the proxies and within targetCIDRs. Default: NodePort.
+	// +optional
+	TargetType TargetType `json:"targetType,omitempty"`
 	// LoadBalancerClasses that it may use. Empty: all.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64

@@ -18,6 +18,8 @@ const (
 	// LabelTargets tells an agent's TargetGroups apart by what they mirror; value "nodes" for the cluster's Nodes,
 	// else the name of the LoadBalancer that sends to another load balancer's address.
 	LabelTargets = "fairlead.dev/targets"
+	// LabelPods identifies the set of TargetGroups with the Pods of one Service and its target ports.
+	LabelPods = "fairlead.dev/pods"
 	// LabelFor names the LoadBalancer that a generated TargetGroup, or the hub's Service or EndpointSlice, was made for.
 	LabelFor = "fairlead.dev/for"
 	// LabelGeneratedFrom marks a TargetGroup that the manager made, by the kind that its targets are of.
@@ -51,6 +53,8 @@ const (
 	AnnotationAddressPool = "fairlead.dev/address-pool"
 	// AnnotationProxyProtocol on a tenant's Service is the PROXY protocol version for its targets, V1 or V2.
 	AnnotationProxyProtocol = "fairlead.dev/proxy-protocol"
+	// AnnotationTargetType on a tenant's Service overrides the Tenant's target type: Pod or NodePort.
+	AnnotationTargetType = "fairlead.dev/target-type"
 	// AnnotationDrainTimeout on a tenant's Service is its drain timeout.
 	AnnotationDrainTimeout = "fairlead.dev/drain-timeout"
 	// AnnotationExposeNodePort on a tenant's Service of type NodePort asks for a LoadBalancer: "true", or what

@@ -112,6 +112,9 @@ func ours(s *v1.Service, beside bool) done {
 		return d
 	}
 	w := service.Want(s, "", nil)
+	if chosen, _ := service.TargetType(s, "", nil); chosen == "Pod" {
+		w = service.WantPods(s, "", nil, nil)
+	}
 	if filter.Fronts(s) {
 		w = service.Front(s, "", nil)
 	}
@@ -172,7 +175,7 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 		{"sctp", web(func(s *v1.Service) { s.Spec.Ports[0].Protocol = v1.ProtocolSCTP }), ""},
 		{"no node ports", web(func(s *v1.Service) {
 			s.Spec.AllocateLoadBalancerNodePorts, s.Spec.Ports[0].NodePort = ptr.To(false), 0
-		}), "there it is the cloud's to find a way; ours is the nodePort, and the port says NoNodePort"},
+		}), ""},
 		{"node ports by hand", web(func(s *v1.Service) { s.Spec.AllocateLoadBalancerNodePorts = ptr.To(false) }), ""},
 		{"an address", web(func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), ""},
 		{"an address that is none", web(func(s *v1.Service) { s.Spec.LoadBalancerIP = "mine" }), "what is no address isn't wanted, and the Service says Invalid"},

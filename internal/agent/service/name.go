@@ -43,8 +43,13 @@ func OriginOf(service types.NamespacedName) string {
 // Origin returns the Service that a hub's object was made from; false if it was
 // made from none, or has not the name that Name gives.
 func Origin(o metav1.Object) (types.NamespacedName, bool) {
+	key, ok := parseOrigin(o)
+	return key, ok && o.GetName() == Name(key)
+}
+
+func parseOrigin(o metav1.Object) (types.NamespacedName, bool) {
 	rest, ok := strings.CutPrefix(o.GetAnnotations()[v1alpha1.AnnotationOrigin], originKind)
 	namespace, name, slash := strings.Cut(rest, "/")
 	key := types.NamespacedName{Namespace: namespace, Name: name}
-	return key, ok && slash && namespace != "" && name != "" && o.GetName() == Name(key)
+	return key, ok && slash && namespace != "" && name != ""
 }

@@ -40,6 +40,8 @@ type Wanted struct {
 	Problems    []Problem
 	// Fronts says that the targets are not the Nodes but another load balancer's addresses: those of Backend.
 	Fronts bool
+	// Pods are the targets if Spec selects Pods; see WantPods.
+	Pods []v1alpha1.Target
 }
 
 // maxDrain is the longest drainTimeout that the hub takes.
@@ -48,20 +50,25 @@ const maxDrain = 720 * time.Hour
 // Want turns a Service into its LoadBalancer. existing is what the hub has now, nil if it has none. Of one that another load
 // balancer serves, see Front.
 func Want(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Wanted {
+	w := wanted(s, class, v1alpha1.TargetsNodes)
+	w.ports(s)
+	w.healthCheck(s)
+	w.complete(s, existing)
+	return *w
+}
+
+// complete adds the settings that node port and Pod targets share. Call it after setting ports.
+func (w *Wanted) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
 	at := InStatus
 	if s.Spec.Type == v1.ServiceTypeNodePort {
 		at = InAnnotation
 	}
-	w := wanted(s, class, v1alpha1.TargetsNodes)
-	w.ports(s)
-	w.healthCheck(s)
 	w.distribution(s)
 	w.addresses(s, at, existing)
 	w.options(s)
 	if at == InAnnotation {
 		w.exposed(s, v1alpha1.AnnotationExposeNodePort)
 	}
-	return *w
 }
 
 // wanted is what all begin with; targets is the label of the TargetGroups that get the traffic.
@@ -122,7 +129,7 @@ func (w *Wanted) ports(s *v1.Service) {
 			x := Problem{Port: p.Port, Protocol: protocol, Field: fmt.Sprintf("spec.ports[%d].nodePort", i), Reason: ReasonNoNodePort,
 				Message: "the port has no nodePort, and traffic goes to the nodes: set one"}
 			if a := s.Spec.AllocateLoadBalancerNodePorts; a != nil && !*a {
-				x.Message = "the port has no nodePort, and traffic goes to the nodes: remove spec.allocateLoadBalancerNodePorts or set it to true, or set a nodePort"
+				x.Message = "the port has no nodePort, and traffic goes to the nodes: remove spec.allocateLoadBalancerNodePorts or set it to true, set a nodePort, or set the annotation " + v1alpha1.AnnotationTargetType + " to Pod"
 			}
 			w.Problems = append(w.Problems, x)
 			continue

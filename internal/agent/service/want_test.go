@@ -64,10 +64,6 @@ func TestWant(t *testing.T) {
 		{"a port without nodePort", web(func(s *v1.Service) {
 			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "x", Port: 90})
 		}), "", plain(), []string{"NoNodePort spec.ports[1].nodePort"}},
-		{"no nodePorts at all", web(func(s *v1.Service) {
-			s.Spec.AllocateLoadBalancerNodePorts = ptr.To(false)
-			s.Spec.Ports[0].NodePort = 0
-		}), "", plain(noPorts), []string{"NoNodePort spec.ports[0].nodePort"}},
 		{"local traffic", web(func(s *v1.Service) {
 			s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = v1.ServiceExternalTrafficPolicyLocal, 32000
 		}), "", plain(func(s *clusterv1.LoadBalancerSpec) {

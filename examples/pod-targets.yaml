@@ -1,0 +1,38 @@
+# A Service whose traffic goes directly to Pod IPs. See docs/pod-targets.md for the prerequisites.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: direct
+  namespace: default
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: direct}
+  template:
+    metadata:
+      labels: {app: direct}
+    spec:
+      containers:
+      - name: web
+        image: nginx:1.28-alpine
+        ports:
+        - {name: http, containerPort: 80}
+        readinessProbe:
+          httpGet: {path: /, port: http}
+        lifecycle:
+          # Keep serving until the proxies know that the Pod is terminating.
+          preStop:
+            sleep: {seconds: 5}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: direct
+  namespace: default
+  annotations:
+    fairlead.dev/target-type: Pod
+spec:
+  type: LoadBalancer
+  selector: {app: direct}
+  ports:
+  - {name: http, port: 8080, targetPort: http}

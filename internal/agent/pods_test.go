@@ -1,0 +1,102 @@
+package agent_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/testkit"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+func TestPodTargetLifecycle(t *testing.T) {
+	w := newWorld(t)
+	waitForGroups := func(sizes ...int) []v1alpha1.TargetGroup {
+		t.Helper()
+		var list v1alpha1.TargetGroupList
+		w.eventually(fmt.Sprint("Pod TargetGroups of sizes ", sizes), func(ctx context.Context) error {
+			if err := w.hub.api.List(ctx, &list, client.InNamespace(w.hubNamespace), client.HasLabels{v1alpha1.LabelPods}); err != nil {
+				return err
+			}
+			if !slices.EqualFunc(list.Items, sizes, func(g v1alpha1.TargetGroup, n int) bool { return len(g.Spec.Targets) == n }) {
+				return fmt.Errorf("the %d groups do not match", len(list.Items))
+			}
+			return nil
+		})
+		return list.Items
+	}
+	nodePort := w.create("web").Spec.Ports[0].NodePort
+	w.says("web", clusterv1.ReasonProgrammed)
+	first, err := w.loadBalancer(t.Context(), "web")
+	w.must(err)
+	waitForPort := func(port int32) {
+		t.Helper()
+		w.loadBalancerThat("web", fmt.Sprint("keeps its UID and targets port ", port), func(l *clusterv1.LoadBalancer) error {
+			if l.UID != first.UID || l.Spec.Ports[0].TargetPort != port {
+				return fmt.Errorf("got UID %s and ports %+v", l.UID, l.Spec.Ports)
+			}
+			return nil
+		})
+	}
+	tally := w.count()
+	expectHubWrites := func(want ...string) {
+		t.Helper()
+		var got []testkit.Write
+		w.eventually(fmt.Sprint("writes to ", want), func(context.Context) error {
+			got = slices.DeleteFunc(append(got, tally.writes()...), func(x testkit.Write) bool {
+				return x.Name == "nodes-0" || x.Resource != "targetgroups" && x.Resource != "loadbalancers"
+			})
+			if !slices.EqualFunc(got, want, func(x testkit.Write, resource string) bool { return x.Resource == resource }) {
+				return fmt.Errorf("got:%s", show(got))
+			}
+			return nil
+		})
+	}
+	slice := &discoveryv1.EndpointSlice{
+		ObjectMeta:  metav1.ObjectMeta{Namespace: w.namespace, Name: "web", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Ports:       []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](8080)}},
+	}
+	for i := range 101 {
+		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.244.0.%d", 100+i)}})
+	}
+	w.must(w.tenant.api.Create(t.Context(), slice))
+
+	// Switching writes the targets first. The restart guarantees that the agent has seen the slice.
+	w.stop()
+	w.tenantSays(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypePod })
+	w.start()
+	waitForPort(8080)
+	expectHubWrites("targetgroups", "targetgroups", "loadbalancers")
+
+	// A Pod change costs one write.
+	slice.Endpoints[0].Conditions.Ready = ptr.To(false)
+	w.must(w.tenant.api.Update(t.Context(), slice))
+	g := &waitForGroups(99, 1)[1]
+	expectHubWrites("targetgroups")
+
+	// The Service reports rejected targets.
+	meta.SetStatusCondition(&g.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionAccepted, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonTargetNotAllowed})
+	w.must(w.hub.api.Status().Update(t.Context(), g))
+	w.says("web", clusterv1.ReasonTargetNotAllowed)
+
+	w.tenantSays(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypeNodePort })
+	waitForPort(nodePort)
+	waitForGroups()
+
+	// The agent cleans up a Service that was deleted while it was down.
+	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/target-type":"Pod"}}}`)
+	waitForPort(8080)
+	w.stop()
+	w.delete("web")
+	w.start()
+	w.gone("web")
+	waitForGroups()
+}

@@ -1,0 +1,254 @@
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
+)
+
+// TargetType returns the target type of s. tenant is the Tenant's default, or empty if it is not
+// known yet. An unknown default or an invalid annotation never switches an existing LoadBalancer.
+func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []Problem) {
+	inUse := cmp.Or(tenant, v1alpha1.TargetTypeNodePort)
+	if existing != nil {
+		inUse = v1alpha1.TargetTypeNodePort
+		if PodSet(&existing.Spec) != "" {
+			inUse = v1alpha1.TargetTypePod
+		}
+	}
+	var problems []Problem
+	chosen := v1alpha1.TargetType(strings.TrimSpace(s.Annotations[v1alpha1.AnnotationTargetType]))
+	switch chosen {
+	case v1alpha1.TargetTypeNodePort, v1alpha1.TargetTypePod:
+	case "":
+		chosen = cmp.Or(tenant, inUse)
+	default:
+		problems = []Problem{{Field: "metadata.annotations[" + v1alpha1.AnnotationTargetType + "]", Reason: clusterv1.ReasonInvalid,
+			Message: fmt.Sprintf("unknown target type %q, so the type is unchanged; use Pod or NodePort", chosen)}}
+		chosen = inUse
+	}
+	hasNodePort := slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort != 0 })
+	if !hasNodePort && !ptr.Deref(s.Spec.AllocateLoadBalancerNodePorts, true) {
+		chosen = v1alpha1.TargetTypePod
+	}
+	return chosen, problems
+}
+
+// PodSet returns the v1alpha1.LabelPods value that spec selects, or "" if its targets are not Pods.
+func PodSet(spec *clusterv1.LoadBalancerSpec) string {
+	if spec.Selector == nil {
+		return ""
+	}
+	return spec.Selector.MatchLabels[v1alpha1.LabelPods]
+}
+
+// PodGroupOwner returns the Service that owns g, if g is a TargetGroup of Pods.
+func PodGroupOwner(g metav1.Object) (types.NamespacedName, bool) {
+	key, ok := parseOrigin(g)
+	return key, ok && g.GetLabels()[v1alpha1.LabelPods] != ""
+}
+
+// Programmed reports whether every live proxy has applied the current generation of l.
+func Programmed(l *clusterv1.LoadBalancer) bool {
+	c := current(l, clusterv1.ConditionProgrammed)
+	return c != nil && c.Status == metav1.ConditionTrue
+}
+
+// WantPods is like Want, but the targets are the endpoints in the Service's EndpointSlices.
+func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Wanted {
+	pods := ResolvePods(s, from)
+	w := wanted(s, class, "")
+	w.Pods = pods.Targets
+	before := deref(existing).Spec
+	set := PodSet(&before)
+	for i, p := range s.Spec.Ports {
+		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
+		if pods.Ports[i] == 0 && len(pods.Targets) > 0 {
+			w.Problems = append(w.Problems, Problem{Port: p.Port, Protocol: protocol, Reason: ReasonTargetPortMismatch,
+				Message: fmt.Sprintf("not all Pods expose target port %s; add it to every Pod, or move the port to a separate Service", p.TargetPort.String())})
+			continue
+		}
+		port := clusterv1.Port{Name: p.Name, Protocol: clusterv1.Protocol(protocol), Port: p.Port, TargetPort: pods.Ports[i]}
+		for _, old := range before.Ports {
+			if set != "" && old.Port == port.Port && old.Protocol == port.Protocol {
+				port.TargetPort = cmp.Or(port.TargetPort, old.TargetPort) // unresolved without Pods
+				if port.TargetPort != old.TargetPort {
+					set = ""
+				}
+			}
+		}
+		w.Spec.Ports = append(w.Spec.Ports, port)
+	}
+	// A changed target port gets new TargetGroups, so that one write switches port and Pods
+	// together. Otherwise the selector stays, because changing it drains open connections.
+	if set == "" {
+		prefix := fmt.Sprintf("%.40s-pods", s.Name) // leaves room for the hash and a group index
+		set = Name(types.NamespacedName{Namespace: fmt.Sprint(Key(s), pods.Ports), Name: prefix})
+	}
+	w.Spec.Selector.MatchLabels = map[string]string{v1alpha1.LabelPods: set}
+	w.complete(s, existing)
+	if pods.Mismatched {
+		w.Problems = append(w.Problems, Problem{Field: "spec.ports", Reason: ReasonTargetPortMismatch,
+			Message: fmt.Sprintf("Pods use different target ports, and only Pods with ports %v get new connections; finish the rollout, or use NodePort targets", pods.Ports)})
+	}
+	if !slices.ContainsFunc(pods.Targets, func(t v1alpha1.Target) bool { return t.State == v1alpha1.TargetServing }) {
+		w.Problems = append(w.Problems, Problem{Reason: ReasonNoReadyPods, Refuses: true, Outside: true, Quiet: true,
+			Message: "The Service has no ready Pods, so connections are refused; check its selector, its target ports and the Pods' readiness"})
+	}
+	return *w
+}
+
+// Pods holds the Pod targets of a Service.
+type Pods struct {
+	// Ports has the target port for each port of the Service, or 0 if it is unresolved.
+	Ports []int32
+	// Targets listen on all resolved ports. They are sorted by name.
+	Targets []v1alpha1.Target
+	// Mismatched is true if a usable Pod was left out because it listens on other ports.
+	Mismatched bool
+}
+
+// ResolvePods converts the EndpointSlices of s to targets. Ready Pods serve and terminating Pods
+// drain. Without ready Pods, terminating Pods that still serve are used, as in kube-proxy.
+//
+// A LoadBalancer port has one target port, so the port numbers of the most usable Pods win.
+func ResolvePods(s *v1.Service, from []discoveryv1.EndpointSlice) Pods {
+	all := mergeEndpoints(readEndpoints(s, from))
+	best := endpointStopping
+	for _, e := range all {
+		best = min(best, e.state)
+	}
+	out := Pods{Ports: targetPorts(s, nil)}
+	votes, most := map[string]int{}, 0
+	for _, e := range all {
+		if e.state != best {
+			continue
+		}
+		key := fmt.Sprint(e.ports)
+		votes[key]++
+		if n := votes[key]; n > most || n == most && slices.Compare(e.ports, out.Ports) > 0 {
+			out.Ports, most = e.ports, n
+		}
+	}
+	for _, e := range all {
+		usable := e.state == best && best != endpointStopping
+		if !slices.EqualFunc(out.Ports, e.ports, func(want, have int32) bool { return want == 0 || want == have }) {
+			out.Mismatched = out.Mismatched || usable
+			continue
+		}
+		e.target.State = v1alpha1.TargetDraining
+		if usable {
+			e.target.State = v1alpha1.TargetServing
+		}
+		out.Targets = append(out.Targets, e.target)
+	}
+	return out
+}
+
+// endpointState ranks endpoints, most preferred first.
+type endpointState int
+
+const (
+	endpointReady       endpointState = iota
+	endpointTerminating               // and still serving
+	endpointStopping                  // terminating and no longer serving
+)
+
+type endpoint struct {
+	target v1alpha1.Target
+	state  endpointState
+	ports  []int32
+}
+
+// readEndpoints returns the ready and terminating endpoints, each with one address.
+func readEndpoints(s *v1.Service, from []discoveryv1.EndpointSlice) []endpoint {
+	// Limits of v1alpha1.Target, which a manually written EndpointSlice can exceed.
+	const maxTargetName, maxUID, maxZone = 253, 64, 63
+	var out []endpoint
+	for _, slice := range from {
+		ports := targetPorts(s, slice.Ports)
+		if !slices.Contains(s.Spec.IPFamilies, v1.IPFamily(slice.AddressType)) || !slices.ContainsFunc(ports, func(p int32) bool { return p != 0 }) {
+			continue
+		}
+		for _, e := range slice.Endpoints {
+			state := endpointStopping
+			switch {
+			case len(e.Addresses) == 0:
+				continue
+			case ptr.Deref(e.Conditions.Ready, true):
+				state = endpointReady
+			case !deref(e.Conditions.Terminating):
+				continue
+			case ptr.Deref(e.Conditions.Serving, true):
+				state = endpointTerminating
+			}
+			ip, err := netip.ParseAddr(e.Addresses[0]) // further addresses have no defined meaning
+			if err != nil {
+				continue
+			}
+			t := v1alpha1.Target{Name: ip.String(), UID: ip.String(), Addresses: []string{ip.String()}}
+			if ref := deref(e.TargetRef); ref.Kind == "Pod" && len(ref.Name) <= maxTargetName && len(ref.UID) <= maxUID {
+				t.Name, t.UID = cmp.Or(ref.Name, t.Name), cmp.Or(string(ref.UID), t.UID)
+			}
+			if zone := deref(e.Zone); len(zone) <= maxZone {
+				t.Zone = zone
+			}
+			out = append(out, endpoint{target: t, state: state, ports: slices.Clone(ports)})
+		}
+	}
+	return out
+}
+
+// mergeEndpoints returns one endpoint per Pod, sorted by name. If two Pods share a name or an
+// address, the one in the better state wins. The result does not depend on the input order.
+func mergeEndpoints(all []endpoint) []*endpoint {
+	slices.SortFunc(all, func(a, b endpoint) int {
+		return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(a.target.UID, b.target.UID), cmp.Compare(a.target.Name, b.target.Name),
+			slices.Compare(a.target.Addresses, b.target.Addresses), slices.Compare(a.ports, b.ports), cmp.Compare(a.target.Zone, b.target.Zone))
+	})
+	byName, taken := map[string]*endpoint{}, map[string]bool{}
+	for _, e := range all {
+		address := e.target.Addresses[0]
+		switch pod := byName[e.target.Name]; {
+		case pod == nil && !taken[address]:
+			byName[e.target.Name], taken[address] = &e, true
+		case pod != nil && pod.target.UID == e.target.UID:
+			sameFamily := func(a string) bool { return strings.Contains(a, ":") == strings.Contains(address, ":") }
+			if !slices.ContainsFunc(pod.target.Addresses, sameFamily) {
+				pod.target.Addresses, taken[address] = append(pod.target.Addresses, address), true
+				slices.Sort(pod.target.Addresses)
+			}
+			for i, port := range e.ports {
+				pod.ports[i] = cmp.Or(pod.ports[i], port)
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b *endpoint) int { return cmp.Compare(a.target.Name, b.target.Name) })
+}
+
+// targetPorts resolves each port of s against the ports of an EndpointSlice.
+func targetPorts(s *v1.Service, ports []discoveryv1.EndpointPort) []int32 {
+	out := make([]int32, len(s.Spec.Ports))
+	for i, p := range s.Spec.Ports {
+		if len(s.Spec.Selector) > 0 {
+			out[i] = p.TargetPort.IntVal // EndpointSlices lag behind a new or renamed port
+		}
+		for _, q := range ports {
+			if deref(q.Name) == p.Name && ptr.Deref(q.Protocol, v1.ProtocolTCP) == cmp.Or(p.Protocol, v1.ProtocolTCP) {
+				out[i] = deref(q.Port)
+			}
+		}
+	}
+	return out
+}
