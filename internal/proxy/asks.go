@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	ack "fairlead.dev/fairlead/internal/proof"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -44,7 +44,7 @@ func (p *Proxy) confirm(ctx context.Context) {
 			if settled {
 				failures = 0 // What is in doubt now came up meanwhile.
 			}
-		} else if errors.Is(err, proof.ErrUnorderedVersions) && !errors.Is(lastErr, proof.ErrUnorderedVersions) {
+		} else if errors.Is(err, ack.ErrUnorderedVersions) && !errors.Is(lastErr, ack.ErrUnorderedVersions) {
 			p.o.Logger.Error("unsupported hub; keeping the last known configuration", "err", err)
 		} else if failures == 0 && ctx.Err() == nil {
 			p.o.Logger.Warn("hub can't be confirmed; nothing that it says is taken meanwhile", "err", err)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	ack "fairlead.dev/fairlead/internal/proof"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -119,7 +119,7 @@ func TestProxyRejectsNonIntegerResourceVersions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ask(t.Context(), hub, "edge-1"); !errors.Is(err, proof.ErrUnorderedVersions) {
-		t.Errorf("got error %v, want %v", err, proof.ErrUnorderedVersions)
+	if _, err := ask(t.Context(), hub, "edge-1"); !errors.Is(err, ack.ErrUnorderedVersions) {
+		t.Errorf("got error %v, want %v", err, ack.ErrUnorderedVersions)
 	}
 }

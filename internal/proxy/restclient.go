@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	ack "fairlead.dev/fairlead/internal/proof"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -77,7 +77,7 @@ func (c *Client) UID(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := proof.CheckVersions(ns.ResourceVersion); err != nil {
+	if err := ack.CheckVersions(ns.ResourceVersion); err != nil {
 		return "", err
 	}
 	return string(ns.UID), nil
