@@ -31,6 +31,7 @@ check: ## Formatting, vet, staticcheck, import rules, generated code up to date
 	$(BIG) go vet $(TAGS) ./...
 	$(BIG) go -C test/capi vet $(TAGS) ./...
 	$(BIG) go -C hack/kube vet ./...
+	go -C hack/image vet .
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	$(BIG) go build -C hack/tools -o ../../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
@@ -50,6 +51,23 @@ bench-dataplane: ## As root, with nft and haproxy: the data planes beside none, 
 build: ## bin/fairlead
 	@mkdir -p bin
 	$(BIG) go build -o bin/fairlead ./cmd/fairlead
+
+.PHONY: image cluster-images clusters
+IMAGE ?= fairlead:latest
+ARCH ?= $(shell go env GOHOSTARCH)
+image: ## bin/fairlead.tar: the container image, built without a container engine; IMAGE=<name> ARCH=<arch> PUSH=true
+	GOOS=linux GOARCH=$(ARCH) $(BIG) go build -ldflags=-s -o bin/rootfs/fairlead ./cmd/fairlead
+	go build -C hack/image -o ../../bin/image .
+	chmod 755 bin/rootfs/fairlead
+	tar -C bin/rootfs -cf - fairlead | bin/image -o bin/fairlead.tar -tag $(IMAGE) -arch $(ARCH) \
+		-entrypoint /fairlead -user 65532:65532 -push=$(or $(PUSH),false)
+
+cluster-images: build image
+	@test/cluster/build.sh
+
+CLUSTERS ?= hub=1 prod-eu=2
+clusters: cluster-images ## As root: a shell with empty kubeadm clusters on this machine; CLUSTERS="<name>=<nodes> ..."
+	@go run ./test/cluster/shell $(CLUSTERS)
 
 kube: ## bin/kube: etcd, kube-apiserver, controllers and hollow nodes, for demo and tests
 	@hack/kube/build.sh bin/kube

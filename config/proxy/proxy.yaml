@@ -38,6 +38,7 @@ spec:
         fairlead.dev/pool: edge
       tolerations:
       - {key: fairlead.dev/pool, operator: Exists}
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       hostNetwork: true
       # Targets' names are looked up by the host's own name servers.
       dnsPolicy: Default

@@ -42,7 +42,8 @@ type Host interface {
 // Cluster is a running Kubernetes cluster.
 type Cluster struct {
 	Name string
-	// Kubeconfig is the path of an administrator's kubeconfig, for use on the client host.
+	// Kubeconfig is the path of an administrator's kubeconfig, for use on the client host. Its
+	// context has the cluster's name.
 	Kubeconfig string
 	// Nodes lists the control plane node first.
 	Nodes []Host

@@ -1,0 +1,131 @@
+//go:build e2e
+
+package cluster_test
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/cluster"
+)
+
+// TestSingleNode uses one node as hub, tenant, proxy host and only target.
+func TestSingleNode(t *testing.T) {
+	hub, _ := setup(t)
+	node := hub.Nodes[0]
+	ways := []traffic.Way{
+		hub.expose("cluster", "externalTrafficPolicy: Cluster"),
+		hub.expose("local", "externalTrafficPolicy: Local"),
+		hub.expose("pods", "allocateLoadBalancerNodePorts: false"),
+	}
+	if _, err := hub.fairlead("check --tenant hub --tenant-kubeconfig " + hub.Kubeconfig); err != nil {
+		t.Error(err)
+	}
+	for _, mode := range []string{"nftables", "iptables"} {
+		hub.kubectl("-n kube-system get configmap kube-proxy -o yaml | sed -E 's/mode: (ip|nf)tables/mode: %s/' | kubectl replace -f -", mode)
+		hub.restart("kube-system", "daemonset/kube-proxy")
+		hub.eventually("kube-proxy has only rules of mode "+mode, func() error {
+			return contains("the modes in use", hub.on(node, `echo "[$(
+				if iptables-save -t nat | grep default/local >/dev/null; then echo iptables; fi
+				if nft list table ip kube-proxy | grep default/local >/dev/null; then echo nftables; fi)]"`), "["+mode+"]")
+		})
+		for _, way := range ways {
+			hub.awaitAnswers(way) // The restart interrupted the health checks.
+			for _, from := range []cluster.Host{client, node} {
+				way.Dial = from.Dial
+				if err := hub.request(way); err != nil {
+					t.Errorf("kube-proxy mode %s, from %s: %v", mode, from.Name(), err)
+				}
+			}
+		}
+	}
+}
+
+// TestHostPortsStayOpen serves a Service on the control plane node's own address.
+func TestHostPortsStayOpen(t *testing.T) {
+	hub, _ := setup(t)
+	node := hub.Nodes[0]
+	hub.kubectl("apply -f examples/pools/proxy-hosts.yaml")
+	t.Cleanup(func() { hub.kubectl("delete -f examples/pools/proxy-hosts.yaml --wait=false") })
+	way := hub.expose("on-host", "loadBalancerClass: fairlead.dev/proxy-hosts")
+	if way.Address.Addr() != node.IP() {
+		t.Fatalf("the Service has address %s, want %s", way.Address, node.IP())
+	}
+	nodePort := hub.kubectl("get service on-host -o jsonpath='{.spec.ports[0].nodePort}'")
+	for _, port := range []string{"6443", "10250", "10256", "9443", nodePort} {
+		for _, from := range []cluster.Host{client, node} {
+			conn, err := from.Dial(t.Context(), "tcp", net.JoinHostPort(node.IP().String(), port))
+			if err != nil {
+				t.Fatalf("from %s: %v", from.Name(), err)
+			}
+			conn.Close()
+		}
+	}
+}
+
+// TestPodTargets switches a live Service to Pod targets and then replaces all its Pods.
+func TestPodTargets(t *testing.T) {
+	hub, tenant := setup(t)
+	way := tenant.expose("direct", "")
+	oldPods := tenant.kubectl("get pods -l app=web -o name")
+	report := tenant.measure(way, 0, 500, func() {
+		tenant.kubectl("annotate service direct fairlead.dev/target-type=Pod")
+		tenant.eventually("requests bypass kube-proxy", func() error {
+			answer, err := way.Ask(t.Context(), "/")
+			if err != nil {
+				return err
+			}
+			return contains("the source address", answer.Client, hub.Nodes[0].IP().String()+":")
+		})
+		held, err := traffic.Hold(t.Context(), traffic.Service{Ways: []traffic.Way{way}, Held: 8})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer held.Close()
+		tenant.restart("default", "deployment/web")
+		// The held connections keep the old Pods running, so only draining moves the requests.
+		tenant.eventually("terminating Pods get no new connections", func() error {
+			for range 50 {
+				if answer, err := way.Ask(t.Context(), "/"); err != nil || strings.Contains(oldPods, answer.Pod) {
+					return fmt.Errorf("answer from %q, error %v", answer.Pod, err)
+				}
+			}
+			return nil
+		})
+		tenant.measure(way, 0, 0, func() {}) // Outlast the preStop hook.
+		if lost := held.Lost(); len(lost) > 0 {
+			t.Errorf("connections to terminating Pods were lost: %v", lost)
+		}
+		held.Close()
+		tenant.kubectl("wait --for=delete --timeout=1m %s", strings.ReplaceAll(oldPods, "\n", " "))
+	})
+	if problem := report.Wrong(); problem != "" {
+		t.Error(problem)
+	}
+}
+
+// TestHubAndTenant restarts every Fairlead component under traffic to a separate tenant cluster.
+func TestHubAndTenant(t *testing.T) {
+	hub, tenant := setup(t)
+	way := tenant.expose("web", "")
+	report := tenant.measure(way, 8, 2000, func() {
+		hub.restart("fairlead-hosts", "daemonset/fairlead-proxy")
+		hub.restart("fairlead-system", "deployment/fairlead-manager")
+		tenant.restart("fairlead-system", "deployment/fairlead-agent")
+		tenant.expose("after-restart", "externalTrafficPolicy: Local")
+	})
+	if problem := report.Wrong(); problem != "" {
+		t.Error(problem)
+	}
+
+	// Control: the same measurement must detect an outage of half a second.
+	report = tenant.measure(way, 0, 0, func() {
+		hub.on(hub.Nodes[0], "iptables -I FORWARD -j REJECT -p tcp --syn --reject-with tcp-reset; sleep 0.5; iptables -D FORWARD 1")
+	})
+	if report.Failed == 0 {
+		t.Error("the control outage caused no failed request")
+	}
+}

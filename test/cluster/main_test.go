@@ -1,0 +1,227 @@
+//go:build e2e
+
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/cluster"
+)
+
+const (
+	addressRange = "10.78.0.0/24"
+	excludeLabel = "node.kubernetes.io/exclude-from-external-load-balancers"
+	timeout      = 3 * time.Minute
+)
+
+// All tests share two clusters. The hub has one node, which is also a tenant and the proxy host.
+// The separate tenant has two nodes. Tests run one at a time and undo their changes.
+var (
+	client    cluster.Host
+	installed func() ([2]*cluster.Cluster, error)
+)
+
+func TestMain(m *testing.M) {
+	if err := run(m); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(m *testing.M) error {
+	if err := os.Chdir("../.."); err != nil {
+		return err
+	}
+	root, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	p, err := cluster.NewNamespaces(root)
+	if err != nil {
+		return err
+	}
+	client = p.Client()
+	installed = sync.OnceValues(func() ([2]*cluster.Cluster, error) { return install(p) })
+	m.Run()
+	return p.Close()
+}
+
+func install(p cluster.Provider) (c [2]*cluster.Cluster, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	defer cancel()
+	var wg sync.WaitGroup
+	var errs [2]error
+	wg.Go(func() { c[0], errs[0] = p.Create(ctx, "hub", 1) })
+	wg.Go(func() { c[1], errs[1] = p.Create(ctx, "tenant", 2) })
+	wg.Wait()
+	if err := errors.Join(errs[:]...); err != nil {
+		return c, err
+	}
+	node := c[0].Nodes[0]
+	args := []string{"env", "KUBECONFIG=" + c[0].Kubeconfig + ":" + c[1].Kubeconfig, "RANGE=" + addressRange,
+		"NODE=" + node.Name(), "NODE_IP=" + node.IP().String(), "ECHO_IMAGE=" + cluster.EchoImage,
+		fmt.Sprintf("TARGET_CIDRS=%s,%s,%s", netip.PrefixFrom(node.IP(), 24).Masked(), c[0].PodCIDR, c[1].PodCIDR),
+		"bash", "test/cluster/testdata/install.sh"}
+	_, err = cluster.Run(ctx, client, "", append(args, node.Command(ctx).Args...)...)
+	return c, err
+}
+
+// env is a test's view of one tenant cluster. The Tenant has the cluster's name.
+type env struct {
+	*cluster.Cluster
+	t   *testing.T
+	hub *cluster.Cluster
+}
+
+func setup(t *testing.T) (hub, tenant env) {
+	t.Helper()
+	c, err := installed()
+	if err != nil {
+		t.Fatalf("installing Fairlead: %v", err)
+	}
+	hub, tenant = env{c[0], t, c[0]}, env{c[1], t, c[0]}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(hub.kubectl("get pods,services,loadbalancers,proxies -A -o wide"))
+			t.Log(hub.kubectl("-n fairlead-hosts logs daemonset/fairlead-proxy --tail=40"))
+		}
+	})
+	return hub, tenant
+}
+
+// shell runs a script on a host. It also works in cleanup functions.
+func shell(h cluster.Host, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return cluster.Run(ctx, h, "", "bash", "-eo", "pipefail", "-c", script)
+}
+
+func (e env) on(h cluster.Host, script string) string {
+	e.t.Helper()
+	out, err := shell(h, script)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return out
+}
+
+func (e env) kubectl(format string, args ...any) string {
+	e.t.Helper()
+	return e.on(client, "export KUBECONFIG="+e.Kubeconfig+"; kubectl "+fmt.Sprintf(format, args...))
+}
+
+func (e env) fairlead(args string) (string, error) {
+	return shell(client, "fairlead "+args+" --kubeconfig "+e.hub.Kubeconfig)
+}
+
+func (e env) explain(service string) (string, error) {
+	return e.fairlead("explain service " + service + " --tenant " + e.Name + " --tenant-kubeconfig " + e.Kubeconfig)
+}
+
+func (e env) restart(namespace, workload string) {
+	e.t.Helper()
+	e.kubectl("-n %s rollout restart %s", namespace, workload)
+	e.kubectl("-n %s rollout status %s --timeout=2m", namespace, workload)
+}
+
+func (e env) eventually(what string, check func() error) {
+	e.t.Helper()
+	deadline, tick := time.Now().Add(timeout), time.Tick(500*time.Millisecond)
+	for err := check(); err != nil; err = check() {
+		if (<-tick).After(deadline) {
+			e.t.Fatalf("timed out waiting until %s: %v", what, err)
+		}
+	}
+}
+
+// expose creates a Service for the Deployment "web" on TCP and UDP port 20001, with further fields
+// of spec, and waits until it answers the client.
+func (e env) expose(name, spec string) traffic.Way {
+	e.t.Helper()
+	e.kubectl(`apply -f - <<END
+apiVersion: v1
+kind: Service
+metadata: {name: %s}
+spec:
+  type: LoadBalancer
+  selector: {app: web}
+  ports: [{name: tcp, port: 20001, targetPort: http}, {name: udp, protocol: UDP, port: 20001, targetPort: 8080}]
+  %s
+END`, name, spec)
+	e.t.Cleanup(func() {
+		if e.t.Failed() {
+			e.t.Log(e.explain(name))
+		}
+		e.kubectl("delete service %s --timeout=1m", name)
+	})
+	e.kubectl("wait service/%s --for=condition=fairlead.dev/Programmed --timeout=2m", name)
+	ip := e.kubectl("get service %s -o jsonpath='{.status.loadBalancer.ingress[0].ip}'", name)
+	way := traffic.Way{Name: name, Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 20001), Dial: client.Dial}
+	e.awaitAnswers(way)
+	return way
+}
+
+// awaitAnswers waits until kube-proxy, which Programmed does not cover, has caught up on all nodes.
+func (e env) awaitAnswers(way traffic.Way) {
+	e.t.Helper()
+	e.eventually(way.Name+" answers", func() error { return e.request(way) })
+}
+
+// request sends 30 requests each over TCP and UDP, on new connections, and returns the first error.
+func (e env) request(way traffic.Way) error {
+	for i := range 30 {
+		if _, err := way.Ask(e.t.Context(), "/"); err != nil {
+			return fmt.Errorf("TCP request %d to %s: %w", i, way.Name, err)
+		}
+		flow, err := way.Open(e.t.Context())
+		if err == nil {
+			_, err = flow.Ask(e.t.Context(), "ping")
+			flow.Close()
+		}
+		if err != nil {
+			return fmt.Errorf("UDP request %d to %s: %w", i, way.Name, err)
+		}
+	}
+	return nil
+}
+
+// measure sends 100 requests per second and holds connections open while action runs. It continues
+// until it has sent at least minRequests.
+func (e env) measure(way traffic.Way, held, minRequests int, action func()) traffic.Report {
+	e.t.Helper()
+	g := traffic.NewGenerator()
+	defer g.Stop()
+	g.Add(e.t.Context(), traffic.Service{Name: way.Name, Ways: []traffic.Way{way}, Rate: 100, Held: held})
+	reports, err := g.Around(e.t.Context(), func(context.Context) error {
+		before := g.Counts()[0].Sent
+		action()
+		e.eventually("enough requests are sent", func() error {
+			if sent := g.Counts()[0].Sent - before; sent < int64(minRequests) {
+				return fmt.Errorf("sent %d of %d", sent, minRequests)
+			}
+			return nil
+		})
+		return nil
+	})
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	e.t.Log(reports[0].String())
+	return reports[0]
+}
+
+func contains(source, text, want string) error {
+	if !strings.Contains(text, want) {
+		return fmt.Errorf("%s does not contain %q:\n%s", source, want, text)
+	}
+	return nil
+}
