@@ -148,6 +148,14 @@ spec:
                 x-kubernetes-validations:
                 - message: targetCIDRs must be CIDRs, such as 10.1.0.0/16
                   rule: self.all(r, isCIDR(r))
+              targetType:
+                description: |-
+                  targetType applies to Services without the fairlead.dev/target-type annotation. Pod requires
+                  Pod IPs that are routable from the proxies and within targetCIDRs. Default: NodePort.
+                enum:
+                - NodePort
+                - Pod
+                type: string
             type: object
           status:
             description: TenantStatus is what the manager knows of a tenant cluster.

@@ -59,7 +59,7 @@ add "$out/bin/testpod"
 pack node echo 1 -entrypoint 'testpod serve'
 
 add kube-proxy nft ip{,6}tables{,-save,-restore}
-cp -a --parents /usr/lib/*/xtables /etc/protocols "$root"
+(cd / && tar -c usr/lib/*/xtables etc/protocols) | tar -C "$root" -x
 cp "/lib/$(uname -m)-linux-gnu/libm.so.6" "$root/lib" # for the "statistic" match
 mkdir "$root/usr/local"
 ln -s /bin "$root/usr/local/bin"
