@@ -24,6 +24,7 @@ spec:
       - name: web
         image: $ECHO_IMAGE
         ports: [{name: http, containerPort: 8080}]
+        resources: {requests: {cpu: 100m}}
         readinessProbe: {httpGet: {port: http}, periodSeconds: 1, timeoutSeconds: 5}
         lifecycle: {preStop: {sleep: {seconds: 5}}}
 END
