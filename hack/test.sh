@@ -15,7 +15,8 @@ unit() {
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
-  part dataplane "nft conntrack" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} internal/testkit/netns
+  part cluster cluster-images test/cluster
+  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} internal/testkit/netns
   part demo "build kube" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
@@ -78,7 +79,7 @@ part() {
 # race DIR... runs all tests of these packages under the race detector. RUN alone does not select it.
 race() {
   selected race && [[ -z $RUN || $PART ]] || return
-  prepare gcc nft conntrack
+  prepare gcc nft conntrack ethtool
   CGO_ENABLED=1 gotest . -v -race -tags e2e -run "$RUN" "${@/#/./}"
 }
 

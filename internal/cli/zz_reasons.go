@@ -159,6 +159,8 @@ func reasonText(reason string) string {
 		return "The Tenant is suspended; the hub's operator lifts that."
 	case "TargetNotAllowed":
 		return "A target lies outside of Tenant.spec.targetCIDRs; it is left out until the hub's operator adds its range."
+	case "TargetPortMismatch":
+		return "The Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets."
 	case "TargetsUnreachable":
 		return "A target passes its health check but refuses or drops connections; check the Pods, and firewalls on the port in the message."
 	case "TemplateNotFound":

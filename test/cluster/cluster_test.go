@@ -3,6 +3,7 @@
 package cluster_test
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -127,5 +128,51 @@ func TestHubAndTenant(t *testing.T) {
 	})
 	if report.Failed == 0 {
 		t.Error("the control outage caused no failed request")
+	}
+}
+
+// TestDiagnostics breaks a working Service, checks each place that must show the fix, and applies it.
+func TestDiagnostics(t *testing.T) {
+	hub, tenant := setup(t)
+	way := tenant.expose("broken", "")
+	label := "kubectl --kubeconfig " + tenant.Kubeconfig + " label node --all " + excludeLabel
+	drop := "POSTROUTING -t mangle -p tcp --dport 30000:32767 -j DROP"
+	accept := "FORWARD -m conntrack --ctstate DNAT -j ACCEPT"
+	for _, c := range []struct {
+		reason, advice string
+		host           cluster.Host
+		fault, fix     string
+	}{
+		{"NoTargets", excludeLabel, client, label + "=", label + "-"},
+		{"TargetsUnreachable", "blocks the node port", hub.Nodes[0], "iptables -I " + drop, "iptables -D " + drop},
+		{"ForwardingBlocked", "iptables -I " + accept, hub.Nodes[0], "iptables -P FORWARD DROP", "iptables -I " + accept},
+	} {
+		condition := func() string {
+			way.Ask(t.Context(), "/") // Forwarding faults show only under traffic.
+			return tenant.kubectl("get service broken -o jsonpath='{.status.conditions}'")
+		}
+		tenant.on(c.host, c.fault)
+		tenant.eventually(c.reason+" is reported", func() error {
+			return errors.Join(
+				contains("the condition", condition(), c.reason),
+				contains("the events", tenant.kubectl("events --for service/broken --types Warning"), c.advice))
+		})
+		status, _ := tenant.fairlead("status")
+		explanation, err := tenant.explain("broken")
+		if err == nil {
+			t.Errorf("%s: explain exits with 0", c.reason)
+		}
+		if err := errors.Join(contains("status", status, c.advice), contains("explain", explanation, c.advice)); err != nil {
+			t.Error(err)
+		}
+		tenant.on(c.host, c.fix)
+		tenant.eventually(c.reason+" is cleared", func() error { return contains("the condition", condition(), `"status":"True"`) })
+		tenant.awaitAnswers(way)
+	}
+	hub.on(hub.Nodes[0], "iptables -P FORWARD ACCEPT; iptables -D "+accept)
+
+	explanation, err := tenant.explain("broken")
+	if err := errors.Join(err, contains("explain", explanation, client.IP().String())); err != nil {
+		t.Error(err)
 	}
 }

@@ -18,8 +18,6 @@ const ConditionProgrammed = "fairlead.dev/Programmed"
 const (
 	// ReasonNoNodePort: a port has no nodePort; set one, or let one be allocated.
 	ReasonNoNodePort = "NoNodePort"
-	// ReasonNoReadyPods: the Service uses Pod targets and has no ready Pods; check its selector, its target ports and the Pods' readiness.
-	ReasonNoReadyPods = "NoReadyPods"
 	// ReasonTargetPortMismatch: the Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets.
 	ReasonTargetPortMismatch = "TargetPortMismatch"
 	// ReasonNameTaken: somebody else made a LoadBalancer of that name in the hub; ask the hub's operator.

@@ -102,10 +102,6 @@ func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, fro
 		w.Problems = append(w.Problems, Problem{Field: "spec.ports", Reason: ReasonTargetPortMismatch,
 			Message: fmt.Sprintf("Pods use different target ports, and only Pods with ports %v get new connections; finish the rollout, or use NodePort targets", pods.Ports)})
 	}
-	if !slices.ContainsFunc(pods.Targets, func(t v1alpha1.Target) bool { return t.State == v1alpha1.TargetServing }) {
-		w.Problems = append(w.Problems, Problem{Reason: ReasonNoReadyPods, Refuses: true, Outside: true, Quiet: true,
-			Message: "The Service has no ready Pods, so connections are refused; check its selector, its target ports and the Pods' readiness"})
-	}
 	return *w
 }
 

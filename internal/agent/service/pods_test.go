@@ -91,13 +91,13 @@ func TestWantPods(t *testing.T) {
 		from endpointSlices
 		want string
 	}{
-		{"no Pods", one, nil, "TCP/0, NoReadyPods"},
+		{"no Pods", one, nil, "TCP/0"},
 		{"ready, terminating and unready", one, endpointSlices{endpointSlice(81, 0, a, "b 10.0.0.2 serving terminating", "c 10.0.0.3")},
 			"TCP/81, a [10.0.0.1] Serving, b [10.0.0.2] Draining"},
 		{"only terminating", one, endpointSlices{endpointSlice(81, 0, "a 10.0.0.1 terminating", "b 10.0.0.2 serving terminating")},
 			"TCP/81, a [10.0.0.1] Draining, b [10.0.0.2] Serving"},
 		{"none serving", one, endpointSlices{endpointSlice(81, 0, "a 10.0.0.1 terminating")},
-			"TCP/81, a [10.0.0.1] Draining, NoReadyPods"},
+			"TCP/81, a [10.0.0.1] Draining"},
 		{"dual stack and duplicates", two, endpointSlices{endpointSlice(81, 54, a), endpointSlice(81, 54, "a fd00::1 ready"), endpointSlice(81, 54, a)},
 			"TCP/81, UDP/54, a [10.0.0.1 fd00::1] Serving"},
 		{"reused IP", one, endpointSlices{endpointSlice(81, 0, "a 10.0.0.2 terminating", b)},
