@@ -129,7 +129,7 @@ func byService(h *hub) {
 	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 serving terminating")
 	h.change(group, func(o client.Object) { o.SetAnnotations(map[string]string{clusterv1.DisabledAnnotation: ""}) })
 	h.endpoints("web", "10.0.0.1 terminating", "10.0.0.2 serving terminating")
-	h.waitFor(l, "Degraded=True/NoActiveTargets", "Programmed=True")
+	h.waitFor(l, "Degraded=True/NoTargets", "Programmed=True")
 	h.change(group, func(o client.Object) {
 		o.SetAnnotations(nil)
 		o.(*v1alpha1.TargetGroup).Spec.Targets[1].State = ""

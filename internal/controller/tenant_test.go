@@ -272,7 +272,7 @@ func targets(h *hub) {
 		return condition(g.Status.Conditions, "Accepted=False/TargetNotAllowed")
 	})
 	h.change(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].Addresses = []string{"192.168.0.2"} })
-	h.waitFor(l, "Degraded=True/TargetNotAllowed")
+	h.waitFor(l, "Degraded=True/NoTargets")
 	wait(h, g, "none allowed", func(g *v1alpha1.TargetGroup) error {
 		if !strings.HasPrefix(g.Status.Members, "0/") {
 			return fmt.Errorf("%s targets are active", g.Status.Members)
