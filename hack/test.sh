@@ -8,7 +8,8 @@ tier=$1 PART=${PART:-} RUN=${RUN:-}
 
 unit() {
   # These tests mostly wait, so run more of them than there are cores and start the slowest first.
-  gotest . -p 4 -parallel 8 ./internal/controller ./internal/agent ./test/providers ./...
+  # GOGC trades memory for CPU time in the linker and the API servers.
+  GOGC=300 gotest . -p 4 -parallel 4 ./internal/{controller,agent} ./test/providers ./internal/{cli,proxy} ./...
   gotest hack/kube ./...
 }
 

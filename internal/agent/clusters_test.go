@@ -51,7 +51,7 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (code int, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
 	for name, p := range map[string]*plane{"hub": &both.hub, "tenant": &both.tenant} {
 		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true}); err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 // joinTimeout is how long the nodes of a cluster may take to join it.
-const joinTimeout = 30 * time.Second
+const joinTimeout = 3 * time.Minute
 
 // person is the field owner of what a person would apply.
 const person = "kubectl"

@@ -173,7 +173,7 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 		}()
 	}
 	for _, path := range []string{"/readyz", "/api/v1/namespaces/default/serviceaccounts/default"} {
-		err := Poll(ctx, 20*time.Millisecond, path, func(ctx context.Context) error {
+		err := Poll(ctx, 100*time.Millisecond, path, func(ctx context.Context) error {
 			return c.call(ctx, http.MethodGet, path, nil, nil)
 		})
 		if err != nil && errors.Is(err, errEnded) {

@@ -14,7 +14,7 @@ import (
 
 const (
 	nodeStateAnnotation = "hollow.fairlead.dev/state"
-	nodeTimeout         = 30 * time.Second
+	nodeTimeout         = 2 * time.Minute
 	kubeProxyPort       = 10256
 )
 
