@@ -278,7 +278,7 @@ func (f *Fleet) applyHub(ctx context.Context) error {
 
 // awaitReady waits until the agents have told the hub of their nodes, and the proxies have applied what there is.
 func (f *Fleet) awaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for _, t := range f.Tenants {
 		err := testkit.Poll(ctx, 20*time.Millisecond, "the nodes of "+t.Name()+" in the hub", func(ctx context.Context) error {

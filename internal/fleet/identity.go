@@ -53,7 +53,7 @@ func (f *Fleet) kubeconfig(id identity) string {
 // identify waits until the hub has an identity, and writes a new token of it to its kubeconfig, which goes by a relay, or straight
 // to the hub if that is nil.
 func (f *Fleet) identify(ctx context.Context, id identity, by *Relay) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	fresh := ""
 	err := testkit.Poll(ctx, 20*time.Millisecond, fmt.Sprintf("service account %s/%s of the hub", id.Namespace, id.Name), func(ctx context.Context) (err error) {

@@ -4,16 +4,22 @@ package kubetest
 import (
 	"context"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/internal/testkit"
 )
 
+// starting serializes starts. They are CPU-bound, so parallel starts only time out together.
+var starting sync.Mutex
+
 // Start starts a control plane that lives as long as the test. Where the test fails,
 // the ends of its logs are logged.
 func Start(t testing.TB, o testkit.Options) *testkit.ControlPlane {
 	t.Helper()
+	starting.Lock()
+	defer starting.Unlock()
 	began := time.Now()
 	c, err := testkit.Start(t.Context(), o)
 	if err != nil {
