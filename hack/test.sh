@@ -31,6 +31,7 @@ long() {
   part capi "build kube capi clusterctl nft" test/capi
   part demo "build kube nft" test/e2e
   part install "build kube metallb nft conntrack" test/{install,differential}
+  part schema kube test/api
   part simulation "" internal/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
   race internal/{resolve,dataplane/nftables}

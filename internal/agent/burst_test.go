@@ -78,7 +78,8 @@ func TestABurst(t *testing.T) {
 		sum += n
 		t.Logf("%d × %s", n, what)
 	}
-	if sum > 4*services {
+	// On a busy machine, the agent also reports once that a Service is pending.
+	if statuses := rest["patch services/status"]; sum-statuses > 3*services || statuses > 2*services {
 		t.Errorf("%d writes for %d Services", sum, services)
 	}
 	w.patchNode("n1", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)

@@ -1,3 +1,5 @@
+//go:build long
+
 package api_test
 
 import (
@@ -44,7 +46,8 @@ func hostileValues(good any) []any {
 
 // Whatever the API server takes in whatever field, Go decodes: an object that
 // doesn't decode fails the whole list of every Go client that asks for its kind.
-func testHostileValues(t *testing.T, h *hub) {
+func TestAcceptedValuesDecode(t *testing.T) {
+	h := startHub(t)
 	var tried, taken atomic.Int64
 	for _, u := range fullObjects(t) {
 		t.Run(u.GetKind()+" "+u.GetName(), func(t *testing.T) {

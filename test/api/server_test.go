@@ -53,7 +53,6 @@ func TestOnServer(t *testing.T) {
 		{"short names", testShortNames},
 		{"docs", testDocs},
 		{"status and explain", testCLI},
-		{"hostile values", testHostileValues},
 		{"people have roles", testPeople},
 		{"people have roles of providers", testPeopleOfProviders},
 		{"proxies have identities of their own", testProxyIdentities},
