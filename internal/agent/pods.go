@@ -122,15 +122,20 @@ func (r *services) writePods(ctx context.Context, s *v1.Service, l *clusterv1.Lo
 		return 0, err
 	}
 	var latest client.Object
+	accepted := true
 	for i := range groups {
 		g := &groups[i]
 		if latest == nil || older(latest.GetResourceVersion(), g.ResourceVersion) {
 			latest = g
 		}
+		if g.Labels[v1alpha1.LabelPods] != set {
+			continue
+		}
 		c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted)
-		if c != nil && c.Status == metav1.ConditionFalse && g.Labels[v1alpha1.LabelPods] == set {
+		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
+		if c != nil && c.Status == metav1.ConditionFalse {
 			want.Problems = append(want.Problems, service.Problem{Reason: c.Reason,
-				Message: fmt.Sprintf("The hub rejects Pod targets in TargetGroup %s: %s", g.Name, c.Message)})
+				Message: "The hub rejects some of the Service's Pods as targets: " + c.Message})
 		}
 	}
 	have := inPodSet(groups, set)
@@ -139,11 +144,13 @@ func (r *services) writePods(ctx context.Context, s *v1.Service, l *clusterv1.Lo
 	if !pending {
 		wait, err = r.syncPodGroups(ctx, key, *want, have)
 	}
-	// A live LoadBalancer switches only to targets that the hub has already sent to watchers.
-	if l != nil && service.PodSet(&l.Spec) != set && (len(have) == 0 || pending || err != nil) {
-		return wait, err
+	// A live LoadBalancer switches only to targets that the hub has already sent to watchers, and
+	// leaves node ports only for accepted ones. Other changes, such as source ranges, do not wait.
+	if l != nil && service.PodSet(&l.Spec) != set {
+		if len(have) == 0 || pending || err != nil || !accepted && service.PodSet(&l.Spec) == "" {
+			want.KeepTargets(l)
+		}
 	}
-	// A rejected TargetGroup must not block other changes, such as new source ranges.
 	again, applyErr := r.ensure(ctx, s, l, *want)
 	return soonest(wait, again), cmp.Or(applyErr, err)
 }

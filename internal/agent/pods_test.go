@@ -32,6 +32,12 @@ func TestPodTargetLifecycle(t *testing.T) {
 		})
 		return list.Items
 	}
+	setAccepted := func(groups []v1alpha1.TargetGroup, status metav1.ConditionStatus, reason string) {
+		for _, g := range groups {
+			meta.SetStatusCondition(&g.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionAccepted, Status: status, Reason: reason})
+			w.must(w.hub.api.Status().Update(t.Context(), &g))
+		}
+	}
 	nodePort := w.create("web").Spec.Ports[0].NodePort
 	w.says("web", clusterv1.ReasonProgrammed)
 	first, err := w.loadBalancer(t.Context(), "web")
@@ -73,27 +79,34 @@ func TestPodTargetLifecycle(t *testing.T) {
 	w.stop()
 	w.tenantSays(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypePod })
 	w.start()
+	setAccepted(waitForGroups(100, 1), metav1.ConditionTrue, "Accepted")
 	waitForPort(8080)
 	expectHubWrites("targetgroups", "targetgroups", "loadbalancers")
 
 	// A Pod change costs one write.
 	slice.Endpoints[0].Conditions.Ready = ptr.To(false)
 	w.must(w.tenant.api.Update(t.Context(), slice))
-	g := &waitForGroups(99, 1)[1]
+	waitForGroups(99, 1)
 	expectHubWrites("targetgroups")
-
-	// The Service reports rejected targets.
-	meta.SetStatusCondition(&g.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionAccepted, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonTargetNotAllowed})
-	w.must(w.hub.api.Status().Update(t.Context(), g))
-	w.says("web", clusterv1.ReasonTargetNotAllowed)
 
 	w.tenantSays(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypeNodePort })
 	waitForPort(nodePort)
 	waitForGroups()
 
-	// The agent cleans up a Service that was deleted while it was down.
+	// Rejected Pods are reported. The Service stays on node ports and can still be restricted.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/target-type":"Pod"}}}`)
-	waitForPort(8080)
+	setAccepted(waitForGroups(100), metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed)
+	w.says("web", clusterv1.ReasonTargetNotAllowed)
+	w.patch("web", `{"spec":{"loadBalancerSourceRanges":["192.0.2.0/24"]}}`)
+	w.loadBalancerThat("web", "is restricted", func(l *clusterv1.LoadBalancer) error {
+		if len(l.Spec.SourceRanges) != 1 {
+			return fmt.Errorf("got source ranges %v", l.Spec.SourceRanges)
+		}
+		return nil
+	})
+	waitForPort(nodePort)
+
+	// The agent cleans up a Service that was deleted while it was down.
 	w.stop()
 	w.delete("web")
 	w.start()

@@ -201,7 +201,7 @@ func (r *services) write(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 		err = r.unhold(ctx, l)
 	}
 	// The previous Pod targets stay until every live proxy has switched.
-	if err == nil && wait == 0 && l != nil && service.Programmed(l) {
+	if err == nil && wait == 0 && l != nil && service.PodSet(&l.Spec) == set && service.Programmed(l) {
 		err = r.deletePodGroups(ctx, service.Key(s), set)
 	}
 	if err == nil && wait == 0 && !want.Fronts {

@@ -36,9 +36,9 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 	case fromNodes:
 		return "no Node is a target, so connections are refused. " +
 			"Remove the label node.kubernetes.io/exclude-from-external-load-balancers (kubeadm sets it on control plane nodes) or the annotation " +
-				clusterv1.DisabledAnnotation + " from a Node, or add a Node. If Pod IPs are routable, you can instead annotate the Service with fairlead.dev/target-type=Pod."
+			clusterv1.DisabledAnnotation + " from a Node, or add a Node. If Pod IPs are routable, you can instead annotate the Service with fairlead.dev/target-type=Pod."
 	case fromEndpoints:
-		return "the Service has no ready Pod, so connections are refused. Check the Service's selector and the readiness of its Pods."
+		return "the Service has no ready Pod, so connections are refused. Check the Service's selector, the readiness of its Pods, and that they define its targetPort."
 	}
 	return "no TargetGroup that matches the selector has a serving target, so connections are refused. " +
 		"Add a target, label a TargetGroup, or correct spec.selector."
@@ -48,8 +48,8 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	switch source := targetSourceOf(l); {
 	case reason == clusterv1.ReasonForwardingBlocked:
-		return "The hub's operator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m conntrack --ctstate DNAT -j ACCEPT`, " +
-			"or with `ct status dnat accept` in the nftables forward chain."
+		return "The hub's operator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
+			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
 	case reason == clusterv1.ReasonNoReturnPath:
 		return "With clientAddress: Keep, targets must route replies through the proxy. Add that route, or use a class with clientAddress: Hide."
 	case source == fromTargetGroups:

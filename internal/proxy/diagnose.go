@@ -2,12 +2,14 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -202,7 +204,8 @@ func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
 	check := lb.Check{Kind: lb.CheckTCP, Port: p.pool.Port, Timeout: connectTimeout, ProxyProtocol: p.frontend.ProxyProtocol}
 	err := d.o.Probe(lb.Probe{Check: check, Address: m.Address})
 	switch {
-	case err == nil:
+	// Targets that see client addresses may admit the clients and drop the proxy's own connections.
+	case err == nil, p.pool.KeepClient && !errors.Is(err, syscall.ECONNREFUSED):
 		p.reason, p.suspect = "", netip.Addr{}
 	case p.reason == clusterv1.ReasonTargetsUnreachable && p.suspect == m.Address:
 		p.last = now // Keep the message: errors that alternate must not cause writes.

@@ -137,7 +137,7 @@ func TestDiagnostics(t *testing.T) {
 	way := tenant.expose("broken", "")
 	label := "kubectl --kubeconfig " + tenant.Kubeconfig + " label node --all " + excludeLabel
 	drop := "POSTROUTING -t mangle -p tcp --dport 30000:32767 -j DROP"
-	accept := "FORWARD -m conntrack --ctstate DNAT -j ACCEPT"
+	accept := "FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT"
 	for _, c := range []struct {
 		reason, advice string
 		host           cluster.Host

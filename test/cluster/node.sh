@@ -23,7 +23,11 @@ supervise() {
   dir=$(mktemp -d "/tmp/fairlead-$NAME.XXXXXX")
   if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
     # With cgroup v2, a cgroup that has processes, such as the caller's, cannot delegate controllers.
-    echo '+cpu +cpuset +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control
+    if ! echo '+cpu +cpuset +memory +pids' >/sys/fs/cgroup/cgroup.subtree_control; then
+      echo "cannot enable cgroup controllers; in a container, use the host's cgroup namespace" >&2
+      rmdir "$dir"
+      exit 1
+    fi
     groups=("/sys/fs/cgroup/${dir##*/}")
   else
     while read -r controllers path; do groups+=("/sys/fs/cgroup/${controllers#name=}$path/${dir##*/}"); done < <(hierarchies)
@@ -112,7 +116,6 @@ END
 }
 
 init() {
-  [ $$ = 1 ]
   local pid
   read -r pid _ </proc/self/stat
   mount -t proc proc /proc
@@ -132,4 +135,5 @@ init() {
   cat >/dev/null
 }
 
-"${@:-supervise}"
+# All other functions are safe only in the namespaces of a node.
+if [ $$ = 1 ]; then "$@"; else supervise; fi

@@ -67,10 +67,10 @@ func Programmed(l *clusterv1.LoadBalancer) bool {
 
 // WantPods is like Want, but the targets are the endpoints in the Service's EndpointSlices.
 func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Wanted {
-	pods := ResolvePods(s, from)
+	before := deref(existing).Spec
+	pods := ResolvePods(s, followRenamedPorts(s, before.Ports, from))
 	w := wanted(s, class, "")
 	w.Pods = pods.Targets
-	before := deref(existing).Spec
 	set := PodSet(&before)
 	for i, p := range s.Spec.Ports {
 		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
@@ -103,6 +103,38 @@ func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, fro
 			Message: fmt.Sprintf("Pods use different target ports, and only Pods with ports %v get new connections; finish the rollout, or use NodePort targets", pods.Ports)})
 	}
 	return *w
+}
+
+// KeepTargets makes w use the targets and target ports of l. New ports wait for the new targets.
+func (w *Wanted) KeepTargets(l *clusterv1.LoadBalancer) {
+	kept := slices.DeleteFunc(slices.Clone(l.Spec.Ports), func(old clusterv1.Port) bool {
+		return !slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == old.Port && p.Protocol == old.Protocol })
+	})
+	if len(kept) > 0 {
+		w.Spec.Selector, w.Spec.HealthCheck, w.Spec.Ports = l.Spec.Selector, l.Spec.HealthCheck, kept
+	}
+}
+
+// followRenamedPorts returns the slices with the port names of s. After a rename, they have the
+// old name until their controller catches up. served are the ports of the existing LoadBalancer.
+func followRenamedPorts(s *v1.Service, served []clusterv1.Port, from []discoveryv1.EndpointSlice) []discoveryv1.EndpointSlice {
+	from = slices.Clone(from)
+	for i := range from {
+		ports := slices.Clone(from[i].Ports)
+		from[i].Ports = ports
+		for j, q := range ports {
+			if slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.Name == deref(q.Name) }) {
+				continue
+			}
+			for _, p := range s.Spec.Ports {
+				same := func(old clusterv1.Port) bool { return old.Port == p.Port && old.TargetPort == deref(q.Port) }
+				if cmp.Or(p.Protocol, v1.ProtocolTCP) == ptr.Deref(q.Protocol, v1.ProtocolTCP) && slices.ContainsFunc(served, same) {
+					ports[j].Name = &p.Name
+				}
+			}
+		}
+	}
+	return from
 }
 
 // Pods holds the Pod targets of a Service.

@@ -151,3 +151,12 @@ func TestPodSelectorChangesOnlyWithTargetPort(t *testing.T) {
 		}
 	}
 }
+
+func TestRenamedPortKeepsPods(t *testing.T) {
+	s, from := web(dualStack), endpointSlices{endpointSlice(81, 0, "a 10.0.0.1 ready")}
+	existing := &clusterv1.LoadBalancer{Spec: service.WantPods(s, "", nil, from).Spec}
+	s.Spec.Ports[0].Name = "renamed"
+	if w := service.WantPods(s, "", existing, from); len(w.Pods) != 1 || w.Spec.Ports[0].TargetPort != 81 {
+		t.Errorf("got Pods %v and ports %v, want one Pod on port 81", w.Pods, w.Spec.Ports)
+	}
+}
