@@ -9,7 +9,7 @@ tier=$1 PART=${PART:-} RUN=${RUN:-}
 unit() {
   # These tests mostly wait, so run more of them than there are cores and start the slowest first.
   # GOGC trades memory for CPU time in the linker and the API servers.
-  GOGC=300 gotest . -p 4 -parallel 4 ./internal/{controller,agent} ./test/providers ./internal/{cli,proxy} ./...
+  GOGC=300 gotest . -p 4 -parallel 4 ./internal/{controller,agent,cli,proxy} ./...
   gotest hack/kube ./...
 }
 
@@ -31,6 +31,7 @@ long() {
   part capi "build kube capi clusterctl nft" test/capi
   part demo "build kube nft" test/e2e
   part install "build kube metallb nft conntrack" test/{install,differential}
+  part providers "build kube" test/providers
   part schema kube test/api
   part simulation "" internal/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.

@@ -1,3 +1,5 @@
+//go:build long
+
 package providers_test
 
 import (
