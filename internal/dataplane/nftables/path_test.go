@@ -20,7 +20,9 @@ func TestPathFaultAppearsAndClears(t *testing.T) {
 			func(w *world) {
 				w.load("add table inet firewall\nadd chain inet firewall forward { type filter hook forward priority 0; policy drop; }\n")
 			},
-			func(w *world) { w.load("insert rule inet firewall forward ct mark and 0xff000000 == 0x1b000000 accept\n") },
+			func(w *world) {
+				w.load("insert rule inet firewall forward ct mark and 0xff000000 == 0x1b000000 accept\n")
+			},
 		},
 		"replies take another route": {
 			dataplane.NoReplies,
