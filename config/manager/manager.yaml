@@ -40,6 +40,7 @@ spec:
         livenessProbe:
           httpGet: {path: /healthz, port: health}
           periodSeconds: 20
+          timeoutSeconds: 10
         readinessProbe:
           httpGet: {path: /readyz, port: health}
           periodSeconds: 5

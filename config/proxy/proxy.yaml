@@ -72,6 +72,7 @@ spec:
         livenessProbe:
           httpGet: {path: /healthz, port: 9443, scheme: HTTPS}
           periodSeconds: 20
+          timeoutSeconds: 10
         readinessProbe:
           httpGet: {path: /readyz, port: 9443, scheme: HTTPS}
           periodSeconds: 5

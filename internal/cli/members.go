@@ -44,9 +44,19 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	if s == nil || len(s.Frontends) == 0 {
 		return r
 	}
+	// The snapshot covers every TargetGroup of the namespace, including those of other Services.
+	unrelated := map[string]bool{}
+	for _, g := range o.TargetGroups {
+		if g.Namespace == l.Namespace {
+			unrelated[g.Name] = !selects(l, g)
+		}
+	}
+	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p lb.Problem) bool {
+		return p.Object.Kind == lb.KindTargetGroup && unrelated[p.Object.Name]
+	})
 	if len(groupMembers(s))+len(s.Absent) == 0 {
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "no TargetGroup that the selector matches has a target"
-		for _, p := range s.Problems {
+		for _, p := range problems {
 			if p.Object.Kind == lb.KindTargetGroup || p.Reason == clusterv1.ReasonNoTargets {
 				r.Reason = p.Reason
 				r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: problemText(p)})
@@ -79,7 +89,7 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		}
 	}
 	r.Evidence = append(memberEvidence(judged), byPortEvidence(o, l)...)
-	for _, p := range s.Problems {
+	for _, p := range problems {
 		if p.Object.Kind == lb.KindTargetGroup && p.Effect == lb.Refused {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: problemText(p)})
 		}

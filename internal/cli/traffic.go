@@ -74,7 +74,7 @@ func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string,
 	}
 	wg.Wait()
 
-	r := Rung{Name: connectStage, State: OK, Message: fmt.Sprintf("connected from this host (%s)", host)}
+	r := Rung{Name: connectStage, State: OK, Message: fmt.Sprintf("connected over TCP from this host (%s)", host)}
 	for i, err := range errs {
 		c := &e.Connections[i]
 		text := c.Address

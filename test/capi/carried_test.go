@@ -3,12 +3,14 @@
 package capi_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"slices"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -204,6 +206,26 @@ func (c *carried) are(from, to *hub) {
 		wait(c.t, to.api, there, soon, "to have moved", func(*capiv1.Machine) error { return nil })
 		to.runs(there, m.Status)
 	}
+	// The proxy applies the targets of the new hub, so it must not switch before they are complete.
+	kubetest.Eventually(c.t, soon, "the new hub to have all targets", func(ctx context.Context) error {
+		var groups v1alpha1.TargetGroupList
+		if err := to.api.List(ctx, &groups, client.MatchingLabels{v1alpha1.LabelFor: c.balancers[0].Name}); err != nil {
+			return err
+		}
+		serving := 0
+		for _, g := range groups.Items {
+			for _, t := range g.Spec.Targets {
+				moved := !slices.ContainsFunc(c.machines, func(m *capiv1.Machine) bool { return string(m.UID) == t.UID })
+				if moved && t.State == v1alpha1.TargetServing {
+					serving++
+				}
+			}
+		}
+		if serving != len(c.machines) {
+			return fmt.Errorf("got %+v", groups.Items)
+		}
+		return nil
+	})
 	kubetest.StartProcess(c.t, to.proxy(dataPlanes[0]))
 	for _, b := range c.balancers {
 		c.has(to, b)
