@@ -88,8 +88,8 @@ func (h *hollow) measureSizes(ctx context.Context) error {
 		each := func(w writes) float64 { return float64(w.total()) / scaleSingles }
 		h.add(fmt.Sprintf("a change at %d: CPU of manager, agent and proxies", full), "ms", milliseconds(costs[1]), flat*milliseconds(costs[0]),
 			fmt.Sprintf("%.2g times that at %d: %.1f ms; creation, service and deletion, without what they use at rest", flat, small, milliseconds(costs[0])))
-		h.add(fmt.Sprintf("a change at %d: writes", full), "", each(written[1]), each(written[0])+1,
-			fmt.Sprintf("a write more than at %d: %.1f; %s", small, each(written[0]), written[1].per(scaleSingles)))
+		h.add(fmt.Sprintf("a change at %d: writes", full), "", each(written[1]), maxWritesPerChange,
+			fmt.Sprintf("at %d: %.1f; %s", small, each(written[0]), written[1].per(scaleSingles)))
 	}
 	for name, p := range h.ours() {
 		if strings.HasPrefix(name, "agent") {
