@@ -427,6 +427,20 @@ func TestProcessesFollowEachOtherWithoutAHub(t *testing.T) {
 	}
 }
 
+// Only one of the processes that wait at the handover socket is accepted. The others must reconnect.
+func TestHandoverToProcessesThatStartTogether(t *testing.T) {
+	s := newSite(t)
+	s.writes(s.start(nil))
+	for _, p := range []*process{s.start(nil), s.start(nil), s.start(nil)} {
+		s.until("the process is ready", func() bool {
+			if err := ended(p); err != nil && !errors.Is(err, errRuns) {
+				t.Fatal(err)
+			}
+			return p.Ready()
+		})
+	}
+}
+
 func TestThePredecessorCutsWhenItsTimeIsUp(t *testing.T) {
 	s := newSite(t)
 	p := s.start(func(o *Options) { o.HandoverTimeout, o.ShutdownTimeout = 100*time.Millisecond, 10*time.Millisecond })

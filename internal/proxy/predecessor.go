@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"net"
 	"os"
 	"syscall"
 	"time"
@@ -42,6 +44,10 @@ func (p *Proxy) meet(ctx context.Context, dp dataplane.Heritable) (*predecessor,
 	before := &predecessor{conn: c, dp: dp, gone: make(chan struct{})}
 	if err := before.inherit(p); err != nil {
 		c.Close()
+		// The running process drops waiting connections after it hands over to another process.
+		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+			return nil, errNobody
+		}
 		return nil, fmt.Errorf("taking over: %w", err)
 	}
 	return before, nil
