@@ -9,7 +9,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// changing: a LoadBalancer that goes on changing costs few writes of the ledger, and in the end is served as it stands.
+// changing checks that rate limiting does not lose the last of many rapid changes. The rate itself
+// depends on the speed of the machine, so only the unit tests of kit.Turns check it, on a fake clock.
 func changing(h *hub) {
 	const changes = 60
 	h.manager(app.LeaderElection{})
@@ -33,9 +34,6 @@ func changing(h *hub) {
 		}
 		return nil
 	})
-	if address.Generation > changes/3 {
-		h.t.Errorf("%d changes made the Address change %d times, should be a third of them at most: its changes take turns, with rests", changes, address.Generation-1)
-	}
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }

@@ -162,7 +162,9 @@ func TestClusterEndpoints(t *testing.T) {
 	h.create(again)
 	dead := h.newEndpoint("again", "again", "", 0)
 	h.surfaced(dead, "True/Surfaced")
-	if err := h.api.Delete(t.Context(), again, client.PropagationPolicy(metav1.DeletePropagationOrphan)); err != nil {
+	// Orphan deletion is unreliable until the garbage collector has discovered the CRDs.
+	h.change(dead, func(o client.Object) { o.SetOwnerReferences(nil) })
+	if err := h.api.Delete(t.Context(), again); err != nil {
 		t.Fatal(err)
 	}
 	h.surfaced(dead, "False/ClusterNotFound")
