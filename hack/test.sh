@@ -9,7 +9,7 @@ tier=$1 PART=${PART:-} RUN=${RUN:-}
 unit() {
   # These tests mostly wait, so run more of them than there are cores and start the slowest first.
   # GOGC trades memory for CPU time in the linker and the API servers.
-  GOGC=300 gotest . -p 4 -parallel 4 ./internal/{controller,agent,cli,proxy} ./...
+  GOGC=300 gotest . -p 4 -parallel 4 ./internal/{manager,agent,cli,proxy} ./...
   gotest hack/kube ./...
 }
 
@@ -17,11 +17,11 @@ unit() {
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
   part cluster cluster-images test/cluster
-  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} internal/testkit/netns
+  part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
   part demo "build kube" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
-  race internal/{lb,health,traffic,dataplane/builtin}
+  race internal/{lb,health,dataplane/builtin} test/framework/traffic
 }
 
 long() {
@@ -33,7 +33,7 @@ long() {
   part install "build kube metallb nft conntrack" test/{install,differential}
   part providers "build kube" test/providers
   part schema kube test/api
-  part simulation "" internal/simulation
+  part simulation "" test/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
   race internal/{resolve,dataplane/nftables}
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/build"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -51,8 +51,8 @@ func (r *reconciler) loadBalancers(ctx context.Context, o Object) ([]*clusterv1.
 // cluster reads the Cluster of an object or its LoadBalancer, from the API server itself; nil: there is none.
 func (r *reconciler) cluster(ctx context.Context, o Object, l *clusterv1.LoadBalancer) (*unstructured.Unstructured, error) {
 	name := o.GetLabels()[clusterv1.ClusterNameLabel]
-	if l != nil && member.ClusterName(l) != "" {
-		name = member.ClusterName(l)
+	if l != nil && lifecycle.ClusterName(l) != "" {
+		name = lifecycle.ClusterName(l)
 	}
 	if name == "" {
 		return nil, nil
@@ -108,10 +108,10 @@ func referenceOf(cluster *unstructured.Unstructured, field string) (reference, b
 // controlPlane says whether a LoadBalancer is its Cluster's control plane's. A problem says why that can't be seen.
 func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *problem, error) {
 	if l.Spec.Role != "" || cluster == nil {
-		return member.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
+		return lifecycle.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
 	}
 	var annotations map[string]string
-	if ref, found := referenceOf(cluster, "controlPlaneRef"); found && cluster.GetAnnotations()[member.NameAnnotation] == "" {
+	if ref, found := referenceOf(cluster, "controlPlaneRef"); found && cluster.GetAnnotations()[lifecycle.NameAnnotation] == "" {
 		plane, err := r.read(ctx, ref.GroupKind, ref.namespace, ref.name)
 		switch {
 		case apierrors.IsForbidden(err):
@@ -122,7 +122,7 @@ func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer
 			annotations = plane.GetAnnotations()
 		}
 	}
-	return member.RoleOf(l, member.NamedBy(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
+	return lifecycle.RoleOf(l, lifecycle.NamedBy(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
 }
 
 // endpointOf is a Cluster's; empty: it has none.
@@ -166,7 +166,7 @@ func heldBy(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructu
 
 // selects says whether a LoadBalancer sends to TargetGroups with these labels.
 func selects(l *clusterv1.LoadBalancer, of map[string]string) bool {
-	s, err := build.Selector(l)
+	s, err := translate.Selector(l)
 	return err == nil && s.Matches(labels.Set(of))
 }
 

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -40,9 +40,9 @@ func TestHealthCheck(t *testing.T) {
 		can          Supports
 		want         *clusterv1.HealthCheck
 	}{
-		"a control plane":                        {controlPlane: true, can: Supports{HealthCheck: true}, want: build.Readyz()},
-		"whose class says nothing":               {controlPlane: true, class: "plain", can: Supports{HealthCheck: true}, want: build.Readyz()},
-		"whose class isn't there":                {controlPlane: true, class: "none", can: Supports{HealthCheck: true}, want: build.Readyz()},
+		"a control plane":                        {controlPlane: true, can: Supports{HealthCheck: true}, want: translate.Readyz()},
+		"whose class says nothing":               {controlPlane: true, class: "plain", can: Supports{HealthCheck: true}, want: translate.Readyz()},
+		"whose class isn't there":                {controlPlane: true, class: "none", can: Supports{HealthCheck: true}, want: translate.Readyz()},
 		"whose class does":                       {controlPlane: true, class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
 		"whose class may not be read":            {controlPlane: true, class: "forbidden", can: Supports{HealthCheck: true}},
 		"that says it itself":                    {controlPlane: true, class: "checks", own: own, can: Supports{HealthCheck: true}, want: own},

@@ -10,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -88,12 +88,12 @@ func (p *pass) describeTargets(l *clusterv1.LoadBalancer) {
 	switch k := l.Spec.TargetKind; {
 	case k != nil && k.Kind != "":
 		kind = schema.GroupKind{Group: k.APIGroup, Kind: k.Kind}
-	case member.ClusterName(l) != "":
+	case lifecycle.ClusterName(l) != "":
 		kind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Machine"}
 	}
 	p.targetKind = kind.String()
 	s, err := metav1.LabelSelectorAsSelector(l.Spec.Selector)
-	if of := member.KindOf(kind.Kind); err == nil && s.Empty() && of != "" {
+	if of := lifecycle.KindOf(kind.Kind); err == nil && s.Empty() && of != "" {
 		s, err = of.Selector(l)
 	}
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
@@ -32,7 +32,7 @@ type selection struct {
 
 // targets are those of a LoadBalancer. Those beyond the Tenant's quota come last.
 func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
-	s, err := build.Selector(l)
+	s, err := translate.Selector(l)
 	if err != nil {
 		return selection{}, nil // as the LoadBalancer's conditions say
 	}
@@ -52,7 +52,7 @@ func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (se
 	for i := range all.Items {
 		groups = append(groups, &all.Items[i])
 	}
-	admits, admission := build.Reach(tenant), build.Admit(groups, tenant)
+	admits, admission := translate.Reach(tenant), translate.Admit(groups, tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
 	var beyond []target
 	for _, g := range groups {
@@ -158,7 +158,7 @@ func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer,
 		l = l.DeepCopy()
 		l.Spec.Role = clusterv1.RoleControlPlane
 	}
-	return build.HealthCheckElsewhere(l, class.HealthCheck), nil
+	return translate.HealthCheckElsewhere(l, class.HealthCheck), nil
 }
 
 // tenant that a namespace belongs to, nil if it is of none; of several the oldest.

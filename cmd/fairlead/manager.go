@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/controller"
+	"fairlead.dev/fairlead/internal/manager"
 	"github.com/spf13/cobra"
 )
 
@@ -34,6 +34,6 @@ as much and take over within seconds. Nothing that is served needs a manager; wh
 	f.StringVar(&o.HealthAddress, "health-address", "", "address of /healthz and /readyz alone; empty: none")
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "let one of several managers lead")
 	leaderElectionFlags(c, &o.LeaderElection)
-	f.StringSliceVar(&o.Controllers, "controllers", controller.All(), "which to run: "+strings.Join(controller.All(), ", "))
+	f.StringSliceVar(&o.Controllers, "controllers", manager.All(), "which to run: "+strings.Join(manager.All(), ", "))
 	return c
 }

@@ -26,7 +26,7 @@ func reasonFiles() []string {
 	return []string{
 		"api/cluster/v1beta1/conditions.go",
 		"api/fairlead/v1alpha1/conditions.go",
-		"internal/agent/service/judge.go",
+		"internal/agent/source/service/judge.go",
 		"internal/proxy/status.go",
 	}
 }

@@ -1,5 +1,5 @@
 // Command infraclusters takes from the providers' own CRDs of InfraClusters what is read and written of them: by the manager the endpoint, and the settings
-// without which nothing is told (internal/endpoint); by load balancer providers what names credentials (provider). It writes a CRD of those fields alone to internal/endpoint/testdata/infraclusters, a file a kind,
+// without which nothing is told (internal/capi/endpoint); by load balancer providers what names credentials (provider). It writes a CRD of those fields alone to internal/capi/endpoint/testdata/infraclusters, a file a kind,
 // to which tests hold the table. It runs in the root of the repository, after a change of that table or of a version here, and downloads the providers'
 // modules where the module cache has them not. Providers whose modules can't be had aren't here; docs/cluster-api.md names them.
 package main
@@ -13,12 +13,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/endpoint"
+	"fairlead.dev/fairlead/internal/capi/endpoint"
 	"sigs.k8s.io/yaml"
 )
 
 const (
-	out            = "internal/endpoint/testdata/infraclusters"
+	out            = "internal/capi/endpoint/testdata/infraclusters"
 	infrastructure = "infrastructure.cluster.x-k8s.io"
 )
 

@@ -1,6 +1,6 @@
 // Command kube turns upstream Kubernetes and etcd, as Go modules, into a control plane
 // with nodes that runs as plain processes of one binary: no container, no root, no
-// download. Demo and tests start it through internal/testkit.
+// download. Demo and tests start it through test/framework/testkit.
 //
 //	kube etcd            one member, for a kube-apiserver beside it
 //	kube kube-apiserver  the real command, version 1.37.2

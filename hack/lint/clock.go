@@ -17,13 +17,13 @@ import (
 // jump, and never compares a time that somebody else wrote with its own.
 
 // timeless are folders whose times only people read, and tests' helpers.
-var timeless = []string{"internal/cli", "internal/demo", "internal/fleet", "internal/testkit", "internal/traffic", "internal/simulation", "internal/dataplane/dataplanetest"}
+var timeless = []string{"internal/cli", "internal/demo", "test/framework/fleet", "test/framework/testkit", "test/framework/traffic", "test/simulation", "internal/dataplane/dataplanetest"}
 
 // excused are uses that are right, by file and what is used, and why.
 var excused = map[string]string{
-	"internal/agent/events.go UnixNano":                                "it makes a name that no other event has",
-	"internal/agent/lease.go RenewTime":                                "it is compared with what this process wrote into it",
-	"internal/controller/loadbalancer/reconciler.go CreationTimestamp": "it goes into a metric",
+	"internal/agent/events.go UnixNano":                                        "it makes a name that no other event has",
+	"internal/agent/lease.go RenewTime":                                        "it is compared with what this process wrote into it",
+	"internal/manager/controller/loadbalancer/reconciler.go CreationTimestamp": "it goes into a metric",
 }
 
 // written are fields with times of whoever wrote the object.

@@ -26,12 +26,12 @@ func TestBreaches(t *testing.T) {
 			want: []string{"internal/dataplane/nftables/mark"},
 		},
 		"what puts writes off knows nothing of ours": {
-			pkg:  pkg{ImportPath: module + "/internal/yield", Imports: []string{"k8s.io/client-go/util/workqueue", module + "/api/fairlead/v1alpha1"}},
+			pkg:  pkg{ImportPath: module + "/internal/kube/throttle", Imports: []string{"k8s.io/client-go/util/workqueue", module + "/api/fairlead/v1alpha1"}},
 			want: []string{"api/fairlead/v1alpha1"},
 		},
 		"a provider needs the public SDK only": {
-			pkg:  pkg{ImportPath: module + "/examples/foo-provider/foo", Imports: []string{module + "/provider", module + "/internal/build"}},
-			want: []string{"internal/build"},
+			pkg:  pkg{ImportPath: module + "/examples/foo-provider/foo", Imports: []string{module + "/provider", module + "/internal/translate"}},
+			want: []string{"internal/translate"},
 		},
 		"a folder with a longer name is another folder": {
 			pkg: pkg{ImportPath: module + "/internal/lbx", Imports: []string{"k8s.io/client-go/rest"}},

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/management"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/capi/management"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -32,14 +32,14 @@ type beside struct {
 	now     func() time.Time
 
 	mu     sync.Mutex
-	seen   *proof.Liveness
+	seen   *ack.Liveness
 	leader string // "": none leads
 	looked bool
 	hidden bool // it may not be read, and the log has it
 }
 
 func newBeside(tenant client.Reader, log *slog.Logger) *beside {
-	return &beside{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, seen: proof.NewLiveness()}
+	return &beside{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, seen: ack.NewLiveness()}
 }
 
 // Start looks again and again until ctx ends.

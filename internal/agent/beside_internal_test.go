@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -57,11 +57,11 @@ func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 		"none":                      {{0, none, false, true}, {besideLook, none, false, false}},
 		"one leads, and goes":       {{0, held("m", now), true, true}, {besideLook, held("m", now.Add(time.Second)), true, false}, {besideLook, none, false, true}},
 		"one gives its Lease back":  {{0, held("m", now), true, true}, {besideLook, held("", now), false, true}},
-		"one dies":                  {{0, held("m", now), true, true}, {proof.Silence - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
+		"one dies":                  {{0, held("m", now), true, true}, {ack.Silence - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
 		"one died long ago":         {{0, held("m", early), false, true}, {besideLook, held("m", early), false, false}},
 		"one whose clock is behind": {{0, held("m", early), false, true}, {besideLook, held("m", early.Add(time.Second)), true, true}},
-		"one whose clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {proof.Silence, held("m", now.Add(time.Hour)), false, true}},
-		"it can't be read":          {{0, held("m", now), true, true}, {2 * proof.Silence, away, true, false}, {1, none, false, true}},
+		"one whose clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {ack.Silence, held("m", now.Add(time.Hour)), false, true}},
+		"it can't be read":          {{0, held("m", now), true, true}, {2 * ack.Silence, away, true, false}, {1, none, false, true}},
 		"it was never read":         {{0, away, true, false}, {1, away, true, false}, {1, none, false, true}},
 		"it may not be read":        {{0, hidden, false, true}, {1, hidden, false, false}},
 		"another one takes it":      {{0, held("m", now), true, true}, {1, held("n", now.Add(time.Second)), true, true}},

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/patience"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -42,10 +42,10 @@ func NewContact(o Options) (*Contact, error) {
 		return nil, err
 	}
 	c := &Contact{namespace: o.HubNamespace, tenantName: o.TenantName, instance: o.Instance, log: o.Logger}
-	if c.tenant, err = client.New(patience.Polite(o.Tenant), live); err != nil {
+	if c.tenant, err = client.New(apiretry.Polite(o.Tenant), live); err != nil {
 		return nil, fmt.Errorf("making the tenant's client: %w", err)
 	}
-	if c.hub, err = client.New(patience.Polite(o.Hub), live); err != nil {
+	if c.hub, err = client.New(apiretry.Polite(o.Hub), live); err != nil {
 		return nil, fmt.Errorf("making the hub's client: %w", err)
 	}
 	return c, nil

@@ -16,7 +16,7 @@
 //   - A Service costs four writes until it is published: finalizer and LoadBalancer in parallel,
 //     status, event. A Node's change costs one, whatever the number of Services.
 //   - In a burst, LoadBalancers are written first, and what is written to Services comes behind
-//     them (internal/yield).
+//     them (internal/kube/throttle).
 //   - Nothing is written twice because a cache is a moment behind: memory knows what was
 //     written and not yet seen.
 //   - What concerns all Services, such as the Nodes' health, is told by one event, about the whole cluster.
@@ -25,5 +25,5 @@
 //     a restart repeats none.
 //
 // When either API server is away, what is to be written waits, at most five seconds between two
-// tries, and watches go on where they were (internal/patience).
+// tries, and watches go on where they were (internal/kube/apiretry).
 package agent

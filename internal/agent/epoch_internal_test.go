@@ -11,8 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/yield"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/kube/throttle"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -70,7 +70,7 @@ func epochsOf(tenant, hub client.Client) *epochs {
 	log, m := slog.New(slog.DiscardHandler), newMetrics("t")
 	return &epochs{
 		services: &services{tenant: tenant, hub: hub, namespace: "t", filter: service.Filter{Unclassed: true}, defaults: &defaults{}, log: log, metrics: m, propagation: newPropagation(m.propagated),
-			loadBalancers: newMemory[service.Wanted](), way: yield.New(func(types.NamespacedName) string { return "" }, func(types.NamespacedName) {})},
+			loadBalancers: newMemory[service.Wanted](), way: throttle.New(func(types.NamespacedName) string { return "" }, func(types.NamespacedName) {})},
 		nodes:   &nodes{tenant: tenant, hub: hub, namespace: "t", memory: newMemory[v1alpha1.TargetGroupSpec](), gone: newObserved[string](), log: log, metrics: m},
 		contact: &Contact{tenant: tenant, hub: hub, namespace: "t", log: log},
 		bond:    &Bond{seen: seen{epoch: 2}}, noted: func() {}, log: log,

@@ -10,9 +10,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/management"
-	"fairlead.dev/fairlead/internal/machines"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/capi/management"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
@@ -191,7 +191,7 @@ func (r *mirrors) dropGroups(ctx context.Context, of types.NamespacedName) error
 }
 
 // Sees returns what the hub says of the targets of a TargetGroup that was made here, each by its place.
-func (r *mirrors) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) member.Sight, error) {
+func (r *mirrors) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.Sight, error) {
 	of, n, ok := management.Local(g)
 	if !ok {
 		return nil, fmt.Errorf("TargetGroup %s/%s wasn't made from Machines", g.Namespace, g.Name)
@@ -208,10 +208,10 @@ func (r *mirrors) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(
 		if ctx.Err() != nil || soon.Err() == nil {
 			return nil, err
 		}
-		return func(int) member.Sight { return member.Sight{By: management.By, Waits: "it can't be read yet"} }, nil
+		return func(int) lifecycle.Sight { return lifecycle.Sight{By: management.By, Waits: "it can't be read yet"} }, nil
 	}
 	unproven := r.unproven(l, have)
-	return func(at int) member.Sight {
+	return func(at int) lifecycle.Sight {
 		return management.See(g, at, in, since(&g.Spec.Targets[at]), unproven)
 	}, nil
 }

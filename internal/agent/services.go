@@ -10,8 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/yield"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/kube/throttle"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -62,7 +62,7 @@ type services struct {
 	backends      *backends
 	podWrites     *memory[struct{}] // the last write to a Pod TargetGroup, by Service
 	// way is the LoadBalancers': in a burst, what is written to Services comes behind them.
-	way *yield.Way[types.NamespacedName]
+	way *throttle.Way[types.NamespacedName]
 }
 
 // Reconcile does one round for one Service, which may be gone.

@@ -10,10 +10,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/node"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/patience"
-	"fairlead.dev/fairlead/internal/yield"
+	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/throttle"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	v1 "k8s.io/api/core/v1"
@@ -79,7 +79,7 @@ func ManagerOptions(o Options, m manager.Options) manager.Options {
 
 // NewManager makes the tenant's manager.
 func NewManager(o Options, m manager.Options) (manager.Manager, error) {
-	mgr, err := manager.New(patience.Config(o.Tenant), ManagerOptions(o, m))
+	mgr, err := manager.New(apiretry.Config(o.Tenant), ManagerOptions(o, m))
 	if err != nil {
 		return nil, fmt.Errorf("making the tenant's manager: %w", err)
 	}
@@ -91,7 +91,7 @@ func NewManager(o Options, m manager.Options) (manager.Manager, error) {
 func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(context.Context) error, err error) {
 	m := newMetrics(o.TenantName)
 	l := &lease{contact: c, bond: b, now: make(chan struct{}, 1), log: o.Logger, metrics: m}
-	hubConfig := patience.Config(onReturn(patience.Polite(o.Hub), l.soon))
+	hubConfig := apiretry.Config(onReturn(apiretry.Polite(o.Hub), l.soon))
 	hub, err := cluster.New(hubConfig, func(c *cluster.Options) {
 		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, mapper, hubCache(o.HubNamespace), mgr.GetLogger()
 	})
@@ -159,7 +159,7 @@ func setupServices(mgr manager.Manager, hub cluster.Cluster, o Options, m *metri
 	}
 	// Nothing yields before the queue is there: yielding begins with the first work from it.
 	if err := c.Watch(source.Func(func(_ context.Context, q queue) error {
-		r.way = yield.New(
+		r.way = throttle.New(
 			func(types.NamespacedName) string { return o.HubNamespace }, // all are one tenant's
 			func(key types.NamespacedName) { q.Add(reconcile.Request{NamespacedName: key}) },
 		)

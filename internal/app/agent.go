@@ -9,9 +9,9 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/controller"
-	"fairlead.dev/fairlead/internal/patience"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
+	hubmanager "fairlead.dev/fairlead/internal/manager"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -41,7 +41,7 @@ type AgentOptions struct {
 	// Management has LoadBalancers over Machines mirrored to the hub, and follows these Machines.
 	Management bool
 	// Intervals apply to the controllers that Management enables.
-	Intervals controller.Intervals
+	Intervals hubmanager.Intervals
 	// Metrics are shown to those whom the tenant's cluster knows.
 	Metrics MetricsOptions
 	// HealthAddress serves /healthz and /readyz alone; empty: nothing.
@@ -127,11 +127,11 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 // members follow Machines and Clusters in a management cluster whose hub is another one.
 func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) agent.Members {
 	return func(mgr manager.Manager, hub agent.Hub) (func(types.NamespacedName), error) {
-		watcher, err := client.NewWithWatch(patience.Config(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
+		watcher, err := client.NewWithWatch(apiretry.Config(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
 		if err != nil {
 			return nil, fmt.Errorf("making the management cluster's client: %w", err)
 		}
-		return controller.SetupElsewhere(mgr, controller.ElsewhereOptions{Logger: o.Logger, Intervals: o.Intervals, Watcher: watcher, Hub: hub, Metrics: metrics})
+		return hubmanager.SetupElsewhere(mgr, hubmanager.ElsewhereOptions{Logger: o.Logger, Intervals: o.Intervals, Watcher: watcher, Hub: hub, Metrics: metrics})
 	}
 }
 

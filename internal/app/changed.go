@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"fairlead.dev/fairlead/internal/controller/lead"
+	"fairlead.dev/fairlead/internal/manager/leader"
 )
 
 // Start runs the life until ctx ends, its leadership is lost, or its hub turns out to be another one than it was.
@@ -22,4 +22,4 @@ func (l *life) Start(ctx context.Context) error {
 }
 
 // hubChanged says that a life ended so that another begins with what the hub holds now.
-func hubChanged(err error) bool { return errors.Is(err, lead.ErrHubChanged) }
+func hubChanged(err error) bool { return errors.Is(err, leader.ErrHubChanged) }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // The process before this one has the address until its last connection has ended.

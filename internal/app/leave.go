@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"time"
 
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/klog/v2"
 )
 
@@ -52,7 +52,7 @@ func LeaveProxy(ctx context.Context, o LeaveOptions) error {
 			return newDataplane(name, DataplaneOptions{Logger: o.Logger})
 		},
 		NewBuilder: func(pool string, dp dataplane.Dataplane) proxy.Builder {
-			return build.New(build.Options{ProxyPool: pool, Check: dp.Check})
+			return translate.New(translate.Options{ProxyPool: pool, Check: dp.Check})
 		},
 	})
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/controller/lead"
+	"fairlead.dev/fairlead/internal/manager/leader"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"k8s.io/client-go/rest"
@@ -38,7 +38,7 @@ func (e *LeaderElection) into(o *manager.Options, lock resourcelock.Interface) {
 type life struct {
 	manager.Manager
 	metrics prometheus.Gatherer
-	guard   *lead.Guard // nil: whoever writes may
+	guard   *leader.Guard // nil: whoever writes may
 	// started: the caches run, and hold what was asked for before. complete: and all that a leader needs.
 	started, complete atomic.Bool
 }

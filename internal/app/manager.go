@@ -10,12 +10,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/controller"
-	"fairlead.dev/fairlead/internal/controller/kit"
-	"fairlead.dev/fairlead/internal/controller/lead"
-	"fairlead.dev/fairlead/internal/machines"
-	"fairlead.dev/fairlead/internal/patience"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
+	hubmanager "fairlead.dev/fairlead/internal/manager"
+	"fairlead.dev/fairlead/internal/manager/leader"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -48,7 +48,7 @@ type ManagerOptions struct {
 	LeaderElection LeaderElection
 	// Controllers to run; empty: all.
 	Controllers []string
-	Intervals   controller.Intervals
+	Intervals   hubmanager.Intervals
 	Logger      *slog.Logger
 }
 
@@ -66,7 +66,7 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	klog.SetSlogLogger(o.Logger)
 	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
 	if len(o.Controllers) == 0 {
-		o.Controllers = controller.All()
+		o.Controllers = hubmanager.All()
 	}
 	lock, err := leaderLock(cfg, ManagerLease)
 	if err != nil {
@@ -82,7 +82,7 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	}
 	all := lives{Logger: o.Logger, Metrics: o.Metrics, API: cfg, HealthAddress: o.HealthAddress, Waits: hub.Why, New: func(ctx context.Context) (*life, error) {
 		return hub.until(ctx, func() (*life, error) {
-			return newManager(ctx, cfg, o, lead.Options{Lock: lock, Read: read, RenewDeadline: o.LeaderElection.RenewDeadline, Now: time.Now})
+			return newManager(ctx, cfg, o, leader.Options{Lock: lock, Read: read, RenewDeadline: o.LeaderElection.RenewDeadline, Now: time.Now})
 		})
 	}}
 	if err := all.run(ctx); err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
@@ -91,7 +91,7 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	return nil
 }
 
-func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading lead.Options) (*life, error) {
+func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options) (*life, error) {
 	scheme, err := Scheme()
 	if err != nil {
 		return nil, err
@@ -105,10 +105,10 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 	}
 	var mgr manager.Manager
 	leading.HubUID = func(ctx context.Context) (string, error) { return hubUID(ctx, mgr.GetAPIReader()) }
-	guard := lead.New(leading)
+	guard := leader.New(leading)
 	o.LeaderElection.into(&options, guard)
-	patient := patience.Config(cfg)
-	patient.Wrap(func(next http.RoundTripper) http.RoundTripper { return lead.Transport(guard, next) })
+	patient := apiretry.Config(cfg)
+	patient.Wrap(func(next http.RoundTripper) http.RoundTripper { return leader.Transport(guard, next) })
 	mgr, err = ctrl.NewManager(patient, options)
 	if err != nil {
 		return nil, fmt.Errorf("making the manager: %w", err)
@@ -121,7 +121,7 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 		return nil, fmt.Errorf("making a client: %w", err)
 	}
 	registry := prometheus.NewRegistry()
-	if err := controller.Setup(ctx, mgr, controller.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, Guard: guard, Intervals: o.Intervals}); err != nil {
+	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, Guard: guard, Intervals: o.Intervals}); err != nil {
 		return nil, err
 	}
 	o.Logger.Info("manager starts", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)
@@ -137,11 +137,11 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 // are not integers, which prevents the manager from starting and from writing.
 func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 	n := &metav1.PartialObjectMetadata{}
-	n.SetGroupVersionKind(kit.NamespaceKind)
+	n.SetGroupVersionKind(kube.NamespaceKind)
 	if err := hub.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, n); err != nil {
 		return "", fmt.Errorf("reading namespace %s: %w", metav1.NamespaceSystem, err)
 	}
-	if err := proof.CheckVersions(n.ResourceVersion); err != nil {
+	if err := ack.CheckVersions(n.ResourceVersion); err != nil {
 		return "", err
 	}
 	return string(n.UID), nil

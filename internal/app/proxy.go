@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/health"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/resolve"
+	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/internal/version"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -83,7 +83,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: own, Version: version.String(),
 		Hub: hub, Source: hub,
 		NewBuilder: func() proxy.Builder {
-			return build.New(build.Options{ProxyPool: o.Pool, Addresses: own, Zone: o.Zone, Check: dp.Check})
+			return translate.New(translate.Options{ProxyPool: o.Pool, Addresses: own, Zone: o.Zone, Check: dp.Check})
 		},
 		Dataplane: dp,
 		Checker:   checker,

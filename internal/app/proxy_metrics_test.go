@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // Somebody else has the address of metrics, and their certificate isn't there yet: the proxy serves all the same, and shows

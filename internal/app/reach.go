@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/patience"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/discovery"
@@ -35,7 +35,7 @@ type reach struct {
 }
 
 func newReach(cfg *rest.Config, log *slog.Logger) (*reach, error) {
-	c, err := discovery.NewDiscoveryClientForConfig(patience.Polite(cfg))
+	c, err := discovery.NewDiscoveryClientForConfig(apiretry.Polite(cfg))
 	if err != nil {
 		return nil, fmt.Errorf("making a client: %w", err)
 	}

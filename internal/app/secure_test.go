@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/prometheus/client_golang/prometheus"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"

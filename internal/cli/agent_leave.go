@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/build"
-	"fairlead.dev/fairlead/internal/controller/kit"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -27,7 +27,7 @@ func (h *Hub) unhold(ctx context.Context, out *Leave) error {
 	freed := 0
 	var failed []error
 	for _, l := range found {
-		if !build.OfMachines(l) || !heldHere(l) {
+		if !translate.OfMachines(l) || !heldHere(l) {
 			continue
 		}
 		if err := h.unholdOne(ctx, l); err != nil {
@@ -57,7 +57,7 @@ func (h *Hub) unholdOne(ctx context.Context, l *clusterv1.LoadBalancer) error {
 		next := l.DeepCopy()
 		next.Finalizers = slices.DeleteFunc(next.Finalizers, ofAgent)
 		delete(next.Annotations, clusterv1.HubAnnotation)
-		err := h.client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kit.FieldManager))
+		err := h.client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 		if apierrors.IsConflict(err) {
 			return errors.Join(h.client.Get(ctx, client.ObjectKeyFromObject(l), l), err)
 		}

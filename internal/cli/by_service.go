@@ -8,7 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
@@ -21,7 +21,7 @@ func byService(o *Objects, l *clusterv1.LoadBalancer) bool {
 // byProvider says that an object of a provider kind serves l, and not proxies.
 func byProvider(o *Objects, l *clusterv1.LoadBalancer) bool {
 	_, class := o.classOf(l)
-	return build.ByProvider(l, class)
+	return translate.ByProvider(l, class)
 }
 
 // providerObject names the object of a provider kind that serves l, for a message.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -56,7 +56,7 @@ func (r *Report) add(c Check) { r.Checks = append(r.Checks, c) }
 
 func (r *Report) server(area, object string, s Server) {
 	c := Check{Area: area, Object: object, State: OK, Message: "Kubernetes " + s.Version}
-	switch err := proof.CheckVersions(s.ResourceVersions...); {
+	switch err := ack.CheckVersions(s.ResourceVersions...); {
 	case err != nil:
 		c.State = Broken
 		c.Message += ": " + err.Error()
@@ -215,7 +215,7 @@ func (r *Report) proxies(f *Facts) {
 	}
 }
 
-func (r *Report) proxy(f *Facts, v *proof.Proxy) Check {
+func (r *Report) proxy(f *Facts, v *ack.Proxy) Check {
 	i := slices.IndexFunc(f.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
 	p := f.Proxies[i]
 	rung := processRung(f.Objects, p, v)

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/controller/clusters"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -159,7 +159,7 @@ func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFact
 		return nil, fmt.Errorf("reading namespace %s of the hub: %w", metav1.NamespaceSystem, err)
 	}
 	for _, kind := range []string{"Cluster", "Machine"} {
-		is, err := clusters.Served(t.client.RESTMapper(), kind)
+		is, err := contract.Served(t.client.RESTMapper(), kind)
 		if err != nil {
 			return nil, err
 		}

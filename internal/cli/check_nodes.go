@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
 )
 
 // nodes says which proxies don't reach which tenants' targets, by their checks.
@@ -66,7 +66,7 @@ func poolsOf(o *Objects, g *v1alpha1.TargetGroup) []string {
 
 // reach says which live proxies of a pool find which targets of one namespace unhealthy.
 func (r *Report) reach(f *Facts, object string, by checkedBy, targets map[memberID]string) {
-	proxies := slices.DeleteFunc(views(f.Objects, by.pool), func(v *proof.Proxy) bool { return !v.Live || v.Out || !v.Reported })
+	proxies := slices.DeleteFunc(views(f.Objects, by.pool), func(v *ack.Proxy) bool { return !v.Live || v.Out || !v.Reported })
 	if len(proxies) == 0 {
 		return
 	}
@@ -79,12 +79,12 @@ func (r *Report) reach(f *Facts, object string, by checkedBy, targets map[member
 		}
 		slices.Sort(sick[v.Name])
 	}
-	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *proof.Proxy) bool { return len(sick[v.Name]) == 0 })
+	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *ack.Proxy) bool { return len(sick[v.Name]) == 0 })
 	if len(bad) == 0 {
 		r.add(Check{Area: areaNodes, Object: object, State: OK, Message: fmt.Sprintf("%s, and no fault found with %s", count(len(proxies), "live proxy"), count(len(targets), "target"))})
 		return
 	}
-	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *proof.Proxy) bool { return !slices.Equal(sick[v.Name], sick[bad[0].Name]) }) {
+	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(sick[v.Name], sick[bad[0].Name]) }) {
 		names := sick[bad[0].Name]
 		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("every live proxy finds these of %s unhealthy: %s", count(len(targets), "target"), some(names))}
 		c.Fix = "fairlead explain node " + names[0] + " --hub-namespace " + by.namespace

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/controller/clusters"
-	rules "fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -79,7 +79,7 @@ func (h *Hub) kindOf(of rules.Kind) (schema.GroupVersionKind, error) {
 	if of == rules.Nodes {
 		return corev1.SchemeGroupVersion.WithKind("Node"), nil
 	}
-	kind, err := clusters.Served(h.client.RESTMapper(), "Machine")
+	kind, err := contract.Served(h.client.RESTMapper(), "Machine")
 	switch {
 	case err != nil:
 		return kind, fmt.Errorf("looking for Machines: %w", err)

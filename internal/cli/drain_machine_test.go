@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/machines"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/capi/machines"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,8 +20,8 @@ import (
 )
 
 // machineNamed is a Machine with a state of the LoadBalancer api's.
-func machineNamed(name string, state member.State, annotations map[string]string) *unstructured.Unstructured {
-	m := ofClusterAPI("Machine", name, member.Annotate(annotations, "api", member.Decision{State: state, Hook: true}, "", false))
+func machineNamed(name string, state lifecycle.State, annotations map[string]string) *unstructured.Unstructured {
+	m := ofClusterAPI("Machine", name, lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: state, Hook: true}, "", false))
 	m.SetUID(types.UID("uid-" + name))
 	return m
 }
@@ -86,7 +86,7 @@ var served = []string{"Machine", "Cluster"}
 // The targets of a group that the manager makes are Machines: they are annotated, and the group stays as it is.
 func TestDrainOfMachinesIsAnnotatedOnThem(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
-	h := drainHub(t, served, group, groupOfMachines("apps", "m1"), ofClusterAPI("Cluster", "prod", nil), machineNamed("m1", member.Active, nil), machineNamed("m2", member.Active, nil))
+	h := drainHub(t, served, group, groupOfMachines("apps", "m1"), ofClusterAPI("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil), machineNamed("m2", lifecycle.Active, nil))
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}
 	d, err := plan(t, h, one)
 	if err != nil || d.Refuse() || strings.Join(d.Groups, " ") != "clusters/api-members-0 clusters/apps-members-0" || len(d.Targets) != 2 {
@@ -125,7 +125,7 @@ func TestDrainOfMachinesIsAnnotatedOnThem(t *testing.T) {
 func TestDrainOfMachinesThatCantBe(t *testing.T) {
 	group := groupOfMachines("api", "m1")
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}
-	prod, m1 := ofClusterAPI("Cluster", "prod", nil), machineNamed("m1", member.Active, nil)
+	prod, m1 := ofClusterAPI("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil)
 	another := m1.DeepCopy()
 	another.SetUID("another")
 	for name, c := range map[string]struct {
@@ -146,9 +146,9 @@ func TestDrainOfMachinesThatCantBe(t *testing.T) {
 	}
 	paused := map[string]string{clusterv1.PausedAnnotation: ""}
 	for name, objects := range map[string][]client.Object{
-		"it is paused":         {prod, machineNamed("m1", member.Active, paused)},
+		"it is paused":         {prod, machineNamed("m1", lifecycle.Active, paused)},
 		"its Cluster is":       {ofClusterAPI("Cluster", "prod", paused), m1},
-		"it moves to another":  {prod, machineNamed("m1", member.Active, map[string]string{clusterv1.MoveAnnotation: ""})},
+		"it moves to another":  {prod, machineNamed("m1", lifecycle.Active, map[string]string{clusterv1.MoveAnnotation: ""})},
 		"its Cluster moves to": {ofClusterAPI("Cluster", "prod", map[string]string{clusterv1.MoveAnnotation: ""}), m1},
 	} {
 		d, err := plan(t, drainHub(t, served, append(objects, group)...), one)
@@ -167,13 +167,13 @@ func TestUndoOfAMachineThatStaysOut(t *testing.T) {
 		}
 		return out
 	}
-	leaving := machineNamed("m1", member.Disabled, disabled())
+	leaving := machineNamed("m1", lifecycle.Disabled, disabled())
 	now := metav1.Now()
 	leaving.SetDeletionTimestamp(&now)
 	leaving.SetFinalizers([]string{"a"})
 	for want, m := range map[string]*unstructured.Unstructured{
 		"Machine m1 is being deleted":                     leaving,
-		"Machine m1 does so once this ends: it is paused": machineNamed("m1", member.Disabled, disabled(clusterv1.PausedAnnotation)),
+		"Machine m1 does so once this ends: it is paused": machineNamed("m1", lifecycle.Disabled, disabled(clusterv1.PausedAnnotation)),
 	} {
 		group := groupOfMachines("api", "m1")
 		h := drainHub(t, served, group, ofClusterAPI("Cluster", "prod", nil), m)
@@ -188,8 +188,8 @@ func TestUndoOfAMachineThatStaysOut(t *testing.T) {
 // undone is waited for.
 func TestDrainOfAMachineGoesOn(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
-	m1 := machineNamed("m1", member.Active, nil)
-	o := &Objects{TargetGroups: []*v1alpha1.TargetGroup{group}, Machines: []*unstructured.Unstructured{m1, machineNamed("m2", member.Active, nil)}}
+	m1 := machineNamed("m1", lifecycle.Active, nil)
+	o := &Objects{TargetGroups: []*v1alpha1.TargetGroup{group}, Machines: []*unstructured.Unstructured{m1, machineNamed("m2", lifecycle.Active, nil)}}
 	d, err := PlanDrain(o, Targets{Namespace: "clusters", Group: group.Name, Target: "m1"})
 	if err != nil {
 		t.Fatal(err)
@@ -206,7 +206,7 @@ func TestDrainOfAMachineGoesOn(t *testing.T) {
 			meta.SetStatusCondition(&group.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionHealthy, Status: metav1.ConditionTrue, ObservedGeneration: 2})
 		}, DrainDraining, "m1: 2 open connections"},
 		{func() { group.Status.Targets[0].State, group.Status.Targets[0].OpenConnections = stateDrained, 0 }, DrainDraining, "m1: the manager has yet to say that it is out of LoadBalancer api"},
-		{func() { o.Machines[0] = machineNamed("m1", member.Disabled, nil) }, DrainDrained, "every proxy has let go"},
+		{func() { o.Machines[0] = machineNamed("m1", lifecycle.Disabled, nil) }, DrainDrained, "every proxy has let go"},
 		{func() { o.Machines, group.Spec.Targets = o.Machines[1:], group.Spec.Targets[1:] }, DrainUnknown, "gone from the hub"},
 	} {
 		step.do()
@@ -215,7 +215,7 @@ func TestDrainOfAMachineGoesOn(t *testing.T) {
 		}
 	}
 
-	h := drainHub(t, served, groupOfMachines("api", "m1"), machineNamed("m1", member.Disabled, nil))
+	h := drainHub(t, served, groupOfMachines("api", "m1"), machineNamed("m1", lifecycle.Disabled, nil))
 	ctx, cancel := context.WithTimeout(t.Context(), 3*lookAgain)
 	defer cancel()
 	_, err = h.DrainTargets(ctx, Targets{Namespace: "clusters", Group: "api-members-0", Target: "m1"}, false)

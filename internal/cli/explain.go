@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -221,13 +221,13 @@ func acceptedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	if c := condition(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil {
 		r.fromCondition(c, Broken)
 		if r.State == OK {
-			r.Message = fmt.Sprintf("LoadBalancer %s/%s, %s", l.Namespace, l.Name, count(len(build.Ports(l)), "port"))
+			r.Message = fmt.Sprintf("LoadBalancer %s/%s, %s", l.Namespace, l.Name, count(len(translate.Ports(l)), "port"))
 		}
 		return r
 	}
 	_, class := o.classOf(l)
 	if !o.hidden("loadbalancerclasses") && !o.hidden("tenants") {
-		if p, refused := build.RefusalOfAll(build.Validate(l, class, o.tenantOf(l.Namespace))); refused {
+		if p, refused := translate.RefusalOfAll(translate.Validate(l, class, o.tenantOf(l.Namespace))); refused {
 			r.State, r.Reason, r.Message = Broken, p.Reason, p.Field+": "+p.Message
 			return r
 		}

@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/service"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/ipam"
-	"fairlead.dev/fairlead/internal/proof"
 )
 
 // ParseAddress reads an IP address as people write it, or the name of an Address.
@@ -292,7 +292,7 @@ func servingRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 }
 
 // otherwise is what a proxy says of the address that the ledger doesn't: ports that it refuses, and other holders that it serves.
-func otherwise(v *proof.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
+func otherwise(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
 	out := claims(v, a)
 	for namespace, report := range v.Reports {
 		for _, f := range report.Refused {
@@ -307,7 +307,7 @@ func otherwise(v *proof.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence
 
 // claims are those whom a proxy says that it serves the address for against the ledger: where their namespace is gone from the
 // hub, its report in fairlead-system says so.
-func claims(v *proof.Proxy, a netip.Addr) []Evidence {
+func claims(v *ack.Proxy, a netip.Addr) []Evidence {
 	var out []Evidence
 	add := func(namespace string, s v1alpha1.ServedAddress) {
 		if is, err := ipam.ParseName(s.Address); err == nil && (is.Address == a || is.Hosts == v.Pool && is.Address.Is4() == a.Is4() && slices.Contains(v.Addresses, a)) {

@@ -7,13 +7,13 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // said is what a proxy reports of a target.
 type said struct {
-	proxy *proof.Proxy
+	proxy *ack.Proxy
 	entry *v1alpha1.ReportedMember
 }
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/build"
-	rules "fairlead.dev/fairlead/internal/member"
+	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
@@ -18,7 +18,7 @@ func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
 		return nil
 	}
 	r := Rung{Name: "machines"}
-	if build.KindOf(l) == rules.Nodes {
+	if translate.KindOf(l) == rules.Nodes {
 		r.Name = "nodes"
 	}
 	r.fromCondition(c, Warning) // they stay as they are, and serve

@@ -7,10 +7,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/node"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -228,19 +228,19 @@ func usersOf(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
 
 // selects says whether a LoadBalancer of the same namespace selects g.
 func selects(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup) bool {
-	selector, err := build.Selector(l)
+	selector, err := translate.Selector(l)
 	return err == nil && !selector.Empty() && selector.Matches(labels.Set(g.Labels))
 }
 
 // problemOfTarget is what is wrong with target i; false: it may be sent to.
-func problemOfTarget(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a build.Admission) (lb.Problem, bool) {
+func problemOfTarget(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a translate.Admission) (lb.Problem, bool) {
 	alone := g.DeepCopy()
 	alone.Spec.Targets = alone.Spec.Targets[i : i+1]
-	if build.Sendable(alone, tenant, a) > 0 {
+	if translate.Sendable(alone, tenant, a) > 0 {
 		return lb.Problem{}, false
 	}
 	at := fmt.Sprintf("spec.targets[%d]", i)
-	for _, p := range build.ValidateTargetGroup(g, tenant, a) {
+	for _, p := range translate.ValidateTargetGroup(g, tenant, a) {
 		if p.Field == at || strings.HasPrefix(p.Field, at+".") {
 			return p, true
 		}

@@ -8,8 +8,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -59,7 +59,7 @@ func registeredRung(o *Objects, p *v1alpha1.Proxy) Rung {
 }
 
 // processRung says whether a process speaks for the Proxy.
-func processRung(o *Objects, p *v1alpha1.Proxy, v *proof.Proxy) Rung {
+func processRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	state, text, since := proxyState(o, v)
 	r := Rung{Name: "process", State: state, Message: text, Since: since}
 	switch {
@@ -97,12 +97,12 @@ func hubRung(o *Objects, p *v1alpha1.Proxy) Rung {
 }
 
 // appliedRung compares how far the proxy has come with what the hub has now.
-func appliedRung(o *Objects, p *v1alpha1.Proxy, v *proof.Proxy) Rung {
+func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	r := Rung{Name: "applied", State: OK, Message: fmt.Sprintf("%s, up to version %d of LoadBalancers, %d of TargetGroups, %d of Addresses",
 		count(int(p.Status.Frontends), "frontend"), v.Through.LoadBalancers, v.Through.TargetGroups, v.Through.Addresses)}
 	newer := 0
-	behind := func(o metav1.Object, through proof.Version) {
-		if version, err := proof.ParseVersion(o.GetResourceVersion()); err == nil && version > through {
+	behind := func(o metav1.Object, through ack.Version) {
+		if version, err := ack.ParseVersion(o.GetResourceVersion()); err == nil && version > through {
 			newer++
 		}
 	}
@@ -127,7 +127,7 @@ func appliedRung(o *Objects, p *v1alpha1.Proxy, v *proof.Proxy) Rung {
 }
 
 // portsRung lists what the proxy refuses, or serves without something that was asked for.
-func portsRung(v *proof.Proxy) Rung {
+func portsRung(v *ack.Proxy) Rung {
 	r := Rung{Name: "ports", State: OK}
 	refused, without, failing := 0, 0, 0
 	for _, namespace := range sortedNamespaces(v.Reports) {
@@ -169,9 +169,9 @@ func portsRung(v *proof.Proxy) Rung {
 }
 
 // membersSeenRung tells members that this proxy alone finds unhealthy from those that all do.
-func membersSeenRung(o *Objects, v *proof.Proxy) Rung {
+func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
 	r := Rung{Name: "members", State: OK, Message: "it finds none unhealthy"}
-	others := slices.DeleteFunc(views(o, v.Pool), func(x *proof.Proxy) bool { return x.Name == v.Name || !x.Live || x.Out || !x.Reported })
+	others := slices.DeleteFunc(views(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.Out || !x.Reported })
 	all, alone := map[memberID]bool{}, map[memberID]bool{}
 	for _, namespace := range sortedNamespaces(v.Reports) {
 		report := v.Reports[namespace]
@@ -183,7 +183,7 @@ func membersSeenRung(o *Objects, v *proof.Proxy) Rung {
 			}
 			all[id] = true
 			text := strings.TrimSpace(fmt.Sprintf("%s/%s %s: %s %s", namespace, m.Target, m.Address, m.Check, m.Message))
-			if len(others) > 0 && !slices.ContainsFunc(others, func(x *proof.Proxy) bool { return findsSick(o, x, id) }) {
+			if len(others) > 0 && !slices.ContainsFunc(others, func(x *ack.Proxy) bool { return findsSick(o, x, id) }) {
 				alone[id] = true
 				text += "; no other proxy finds it so: look at the way from this proxy's host to it"
 			}
@@ -205,7 +205,7 @@ func idOf(g *v1alpha1.TargetGroup, i int) memberID {
 }
 
 // findsSick: the proxy reports the member unhealthy, by a check that says something of its TargetGroup.
-func findsSick(o *Objects, v *proof.Proxy, id memberID) bool {
+func findsSick(o *Objects, v *ack.Proxy, id memberID) bool {
 	report := v.Reports[id.namespace]
 	return report != nil && slices.ContainsFunc(report.Members, func(m v1alpha1.ReportedMember) bool {
 		return m.GroupUID == id.group && m.TargetUID == id.target && sick(o, id.namespace, &m)
@@ -219,11 +219,11 @@ func sick(o *Objects, namespace string, m *v1alpha1.ReportedMember) bool {
 		return false
 	}
 	i := slices.IndexFunc(o.TargetGroups, func(g *v1alpha1.TargetGroup) bool { return g.Namespace == namespace && string(g.UID) == m.GroupUID })
-	return i < 0 || build.OfTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
+	return i < 0 || translate.OfTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
 }
 
 // releasesRung lists the addresses whose release waits for this proxy.
-func releasesRung(o *Objects, v *proof.Proxy) Rung {
+func releasesRung(o *Objects, v *ack.Proxy) Rung {
 	r := Rung{Name: "releases", State: OK, Message: "no address waits for it"}
 	if o.hidden("addresses") {
 		return Rung{Name: "releases", State: Skipped, Message: "Addresses are not visible to you"}

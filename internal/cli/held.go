@@ -6,8 +6,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/service"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -20,7 +20,7 @@ func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 		r.Message = fmt.Sprintf("its Service is missing and nobody was seen to delete it: it is served until %s. Create the Service again, or write an earlier time to the annotation %s of LoadBalancer %s/%s",
 			until, v1alpha1.AnnotationHeldUntil, l.Namespace, l.Name)
 	}
-	selector, err := build.Selector(l)
+	selector, err := translate.Selector(l)
 	if err != nil {
 		return r, r.Reason != ""
 	}

@@ -11,10 +11,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/controller/clusters"
-	"fairlead.dev/fairlead/internal/controller/kit"
-	"fairlead.dev/fairlead/internal/machines"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/kube"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -41,7 +41,7 @@ type LeaveOptions struct {
 // leaves is one Machine or Node that carries something.
 type leaves struct {
 	*unstructured.Unstructured
-	kind member.Kind
+	kind lifecycle.Kind
 	line *LeaveLine
 }
 
@@ -65,7 +65,7 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 			}
 		}
 	}
-	kind, err := clusters.Served(h.client.RESTMapper(), "Machine")
+	kind, err := contract.Served(h.client.RESTMapper(), "Machine")
 	if err != nil {
 		return out, fmt.Errorf("looking for Machines: %w", err)
 	}
@@ -82,7 +82,7 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 	for i := range found {
 		m := &found[i]
 		still := ""
-		if m.kind == member.Machines {
+		if m.kind == lifecycle.Machines {
 			if still, err = h.still(ctx, m.Unstructured, stills); err != nil {
 				return out, err
 			}
@@ -180,14 +180,14 @@ func (h *Hub) leads(ctx context.Context, name string) (string, error) {
 func (h *Hub) allMarked(ctx context.Context, machine schema.GroupVersionKind, agent bool) (out []leaves, unseen string, err error) {
 	if !machine.Empty() {
 		var hidden bool
-		if out, hidden, err = h.marked(ctx, member.Machines, machine); err == nil && hidden {
+		if out, hidden, err = h.marked(ctx, lifecycle.Machines, machine); err == nil && hidden {
 			err = errors.New("you may not list Machines of all namespaces: use the kubeconfig of Cluster API's operator")
 		}
 	}
 	if err != nil || agent {
 		return out, "", err
 	}
-	nodes, hidden, err := h.marked(ctx, member.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
+	nodes, hidden, err := h.marked(ctx, lifecycle.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
 	if hidden {
 		unseen = "whether Nodes carry anything can't be told, for you may not list them"
 	}
@@ -195,7 +195,7 @@ func (h *Hub) allMarked(ctx context.Context, machine schema.GroupVersionKind, ag
 }
 
 // marked are those of a kind that carry something of a manager's, sorted by namespace and name; hidden: they may not be listed.
-func (h *Hub) marked(ctx context.Context, of member.Kind, kind schema.GroupVersionKind) (out []leaves, hidden bool, err error) {
+func (h *Hub) marked(ctx context.Context, of lifecycle.Kind, kind schema.GroupVersionKind) (out []leaves, hidden bool, err error) {
 	page := &unstructured.UnstructuredList{}
 	page.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))
 	o := &Objects{}
@@ -214,7 +214,7 @@ func (h *Hub) marked(ctx context.Context, of member.Kind, kind schema.GroupVersi
 }
 
 // written are the keys of what managers wrote to a Machine or Node, sorted.
-func written(of member.Kind, m *unstructured.Unstructured) []string {
+func written(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 	had, keeps := m.GetAnnotations(), of.Strip(m.GetAnnotations())
 	var out []string
 	for key := range had {
@@ -222,8 +222,8 @@ func written(of member.Kind, m *unstructured.Unstructured) []string {
 			out = append(out, key)
 		}
 	}
-	if of == member.Machines && labelled(m) {
-		out = append(out, labelOf+member.NameLabel)
+	if of == lifecycle.Machines && labelled(m) {
+		out = append(out, labelOf+lifecycle.NameLabel)
 	}
 	slices.Sort(out)
 	return out
@@ -234,7 +234,7 @@ const labelOf = "label "
 
 // labelled says that a Machine has the label that names its LoadBalancer from a manager, and from nobody else.
 func labelled(m *unstructured.Unstructured) bool {
-	if _, has := m.GetLabels()[member.NameLabel]; !has {
+	if _, has := m.GetLabels()[lifecycle.NameLabel]; !has {
 		return false
 	}
 	ours := false
@@ -247,8 +247,8 @@ func labelled(m *unstructured.Unstructured) bool {
 		if by.FieldsV1 == nil || json.Unmarshal(by.FieldsV1.GetRawBytes(), &fields) != nil {
 			continue // it tells nothing of labels
 		}
-		if _, owns := fields.Metadata.Labels["f:"+member.NameLabel]; owns {
-			if by.Manager != kit.FieldManager {
+		if _, owns := fields.Metadata.Labels["f:"+lifecycle.NameLabel]; owns {
+			if by.Manager != kube.FieldManager {
 				return false
 			}
 			ours = true
@@ -268,12 +268,12 @@ func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[ty
 	if known || key.Name == "" {
 		return why, nil
 	}
-	c, err := clusters.Get(ctx, h.client, h.client.RESTMapper(), key)
+	c, err := contract.Get(ctx, h.client, h.client.RESTMapper(), key)
 	switch {
 	case err != nil:
 		return "", err
 	case c == nil:
-	case clusters.IsPaused(c):
+	case contract.IsPaused(c):
 		why = "its Cluster is paused"
 	default:
 		if _, moves := c.GetAnnotations()[clusterv1.MoveAnnotation]; moves {
@@ -288,13 +288,13 @@ func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[ty
 func (h *Hub) takeOff(ctx context.Context, m *leaves) error {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		next := m.DeepCopy()
-		if m.kind == member.Machines && labelled(m.Unstructured) {
+		if m.kind == lifecycle.Machines && labelled(m.Unstructured) {
 			labels := maps.Clone(next.GetLabels())
-			delete(labels, member.NameLabel)
+			delete(labels, lifecycle.NameLabel)
 			next.SetLabels(labels)
 		}
 		next.SetAnnotations(m.kind.Strip(m.GetAnnotations()))
-		err := h.client.Patch(ctx, next, client.MergeFromWithOptions(m.Unstructured, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kit.FieldManager))
+		err := h.client.Patch(ctx, next, client.MergeFromWithOptions(m.Unstructured, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 		if apierrors.IsConflict(err) {
 			return errors.Join(h.client.Get(ctx, client.ObjectKeyFromObject(m), m.Unstructured), err)
 		}

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/controller/kit"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/kube"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -30,13 +30,13 @@ func ofClusterAPI(kind, name string, annotations map[string]string) *unstructure
 	u.SetNamespace("clusters")
 	u.SetName(name)
 	u.SetAnnotations(annotations)
-	u.SetLabels(map[string]string{member.ClusterNameLabel: "prod"})
+	u.SetLabels(map[string]string{lifecycle.ClusterNameLabel: "prod"})
 	return u
 }
 
 // hookedBy has annotations with a hook and a state of the LoadBalancer api.
 func hookedBy(annotations map[string]string) map[string]string {
-	return member.Annotate(annotations, "api", member.Decision{State: member.Active, Hook: true}, "", false)
+	return lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: lifecycle.Active, Hook: true}, "", false)
 }
 
 func leaveHub(t *testing.T, objects ...client.Object) *Hub {
@@ -112,7 +112,7 @@ func TestLeave(t *testing.T) {
 				if err := h.client.Get(t.Context(), client.ObjectKeyFromObject(have), have); err != nil {
 					t.Fatal(err)
 				}
-				if carries := len(written(member.Machines, have)) > 0; carries == (m.State == LeaveDone) {
+				if carries := len(written(lifecycle.Machines, have)) > 0; carries == (m.State == LeaveDone) {
 					t.Errorf("%s is %s and carries %v", m.Name, m.State, have.GetAnnotations())
 				}
 				if m.Name == "m1" && have.GetAnnotations()["example.com/x"] != "y" {
@@ -140,24 +140,24 @@ func TestLabelOfAManager(t *testing.T) {
 		label bool
 		want  bool
 	}{
-		"a manager": {[]string{kit.FieldManager}, true, true}, "a person": {[]string{"kubectl"}, true, false},
-		"both": {[]string{"capi-kubeadmcontrolplane", kit.FieldManager}, true, false}, "nobody knows": {nil, true, false}, "none": {nil, false, false},
+		"a manager": {[]string{kube.FieldManager}, true, true}, "a person": {[]string{"kubectl"}, true, false},
+		"both": {[]string{"capi-kubeadmcontrolplane", kube.FieldManager}, true, false}, "nobody knows": {nil, true, false}, "none": {nil, false, false},
 	} {
 		m := ofClusterAPI("Machine", "m", nil)
 		if c.label {
-			m.SetLabels(map[string]string{member.NameLabel: "api"})
+			m.SetLabels(map[string]string{lifecycle.NameLabel: "api"})
 		}
 		fields := []metav1.ManagedFieldsEntry{{Manager: "other", FieldsV1: metav1.NewFieldsV1(`{"f:spec":{}}`)}, {Manager: "empty"}}
 		for _, who := range c.by {
-			fields = append(fields, metav1.ManagedFieldsEntry{Manager: who, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:labels":{"f:` + member.NameLabel + `":{}}}}`)})
+			fields = append(fields, metav1.ManagedFieldsEntry{Manager: who, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:labels":{"f:` + lifecycle.NameLabel + `":{}}}}`)})
 		}
 		m.SetManagedFields(fields)
-		if got := written(member.Machines, m); (len(got) == 1 && got[0] == labelOf+member.NameLabel) != c.want || !c.want && len(got) > 0 {
+		if got := written(lifecycle.Machines, m); (len(got) == 1 && got[0] == labelOf+lifecycle.NameLabel) != c.want || !c.want && len(got) > 0 {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 	m := ofClusterAPI("Machine", "m", hookedBy(nil))
-	if got, want := written(member.Machines, m), slices.Sorted(maps.Keys(hookedBy(nil))); !slices.Equal(got, want) {
+	if got, want := written(lifecycle.Machines, m), slices.Sorted(maps.Keys(hookedBy(nil))); !slices.Equal(got, want) {
 		t.Errorf("%v, not %v", got, want)
 	}
 }

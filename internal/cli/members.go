@@ -8,9 +8,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -100,7 +100,7 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 // groupsRung says what TargetGroups' own status says, for who may not see what proxies build from.
 func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: OK}
-	selector, err := build.Selector(l)
+	selector, err := translate.Selector(l)
 	if err != nil {
 		return Rung{Name: "members", State: Skipped, Message: err.Error()}
 	}
@@ -141,7 +141,7 @@ func mayPass(g *v1alpha1.TargetGroup, m *v1alpha1.MemberStatus) bool {
 
 // byPortEvidence is why l's members are Nodes that are checked otherwise than by kube-proxy's health, where its own check doesn't say how.
 func byPortEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
-	selector, err := build.Selector(l)
+	selector, err := translate.Selector(l)
 	if err != nil || selector.Empty() || l.Spec.HealthCheck != nil {
 		return nil
 	}
@@ -168,13 +168,13 @@ func snapshotOf(o *Objects, l *clusterv1.LoadBalancer) *lb.Snapshot {
 		own = l.DeepCopy()
 		own.Spec.ClassName = class.Name
 	}
-	objects := build.Objects{LoadBalancers: []*clusterv1.LoadBalancer{own}, Classes: o.Classes, Addresses: o.Addresses, Tenants: o.Tenants}
+	objects := translate.Objects{LoadBalancers: []*clusterv1.LoadBalancer{own}, Classes: o.Classes, Addresses: o.Addresses, Tenants: o.Tenants}
 	for _, g := range o.TargetGroups {
 		if g.Namespace == l.Namespace {
 			objects.TargetGroups = append(objects.TargetGroups, g)
 		}
 	}
-	program := build.Whole(objects, build.Options{ProxyPool: class.Spec.Proxy.Pool, Addresses: o.hostsOf(class.Spec.Proxy.Pool)})
+	program := translate.Whole(objects, translate.Options{ProxyPool: class.Spec.Proxy.Pool, Addresses: o.hostsOf(class.Spec.Proxy.Pool)})
 	return program.Tenants[lb.TenantID(l.Namespace)]
 }
 
@@ -271,7 +271,7 @@ func judgeMembers(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []judge
 }
 
 // judgeNamed judges a target that is known by a name: what that stands for, each proxy finds out for itself.
-func judgeNamed(proxies []*proof.Proxy, namespace string, a lb.Absent, checks []string) judgedMember {
+func judgeNamed(proxies []*ack.Proxy, namespace string, a lb.Absent, checks []string) judgedMember {
 	j := judgedMember{id: memberID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active at the addresses that each proxy looks up"}
 	var said []string
 	for _, v := range proxies {

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/service"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 

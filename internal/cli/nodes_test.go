@@ -9,7 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/member"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -18,7 +18,7 @@ import (
 
 // nodeNamed is a Node of which LoadBalancers say that.
 func nodeNamed(name, status string) *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{member.StatusAnnotation: status, "example.com/x": "y"}}}
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{lifecycle.StatusAnnotation: status, "example.com/x": "y"}}}
 }
 
 // groupOfNodes is a TargetGroup that the manager made for LoadBalancer api of a namespace.
@@ -64,7 +64,7 @@ func TestDrainOfNodes(t *testing.T) {
 	// The manager says that it is out of one of them.
 	out := func(status string) *Objects {
 		n := nodeOf(t, h, "n1")
-		n.Annotations[member.StatusAnnotation] = status
+		n.Annotations[lifecycle.StatusAnnotation] = status
 		if err := h.client.Update(t.Context(), n); err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +78,7 @@ func TestDrainOfNodes(t *testing.T) {
 			}
 			o.TargetGroups = append(o.TargetGroups, g)
 		}
-		if o.Machines, err = h.lookAtMachines(t.Context(), member.Nodes, "blue"); err != nil {
+		if o.Machines, err = h.lookAtMachines(t.Context(), lifecycle.Nodes, "blue"); err != nil {
 			t.Fatal(err)
 		}
 		return o

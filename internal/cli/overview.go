@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -174,7 +174,7 @@ func statusOf(conditions []metav1.Condition, kind string) string {
 }
 
 func (v *Overview) targetGroups(o *Objects) {
-	admitted := map[string]build.Admission{} // by namespace
+	admitted := map[string]translate.Admission{} // by namespace
 	for _, g := range o.TargetGroups {
 		admission, judged := admitted[g.Namespace]
 		if !judged {
@@ -182,7 +182,7 @@ func (v *Overview) targetGroups(o *Objects) {
 			admitted[g.Namespace] = admission
 		}
 		object := fmt.Sprintf("TargetGroup %s/%s", g.Namespace, g.Name)
-		for _, p := range build.ValidateTargetGroup(g, o.tenantOf(g.Namespace), admission) {
+		for _, p := range translate.ValidateTargetGroup(g, o.tenantOf(g.Namespace), admission) {
 			v.add(Problem{State: Warning, Object: object, Reason: p.Reason, Message: p.Field + ": " + p.Message})
 			break
 		}

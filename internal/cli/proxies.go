@@ -9,38 +9,38 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/proof"
+	"fairlead.dev/fairlead/internal/ack"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 const (
 	managerLease = v1alpha1.ManagerLease
-	silence      = proof.Silence
+	silence      = ack.Silence
 )
 
 // views are the proxies of a pool, sorted by name, as the manager would see them.
-func views(o *Objects, pool string) []*proof.Proxy {
-	var out []*proof.Proxy
+func views(o *Objects, pool string) []*ack.Proxy {
+	var out []*ack.Proxy
 	for _, p := range o.Proxies {
 		if pool == "" || p.Spec.Pool == pool {
 			out = append(out, view(o, p))
 		}
 	}
-	slices.SortFunc(out, func(a, b *proof.Proxy) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b *ack.Proxy) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
-func view(o *Objects, p *v1alpha1.Proxy) *proof.Proxy {
+func view(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 	lease := o.lease(v1alpha1.SystemNamespace, p.Name)
 	ago, ok := o.renewed(lease)
-	v := &proof.Proxy{
+	v := &ack.Proxy{
 		Name: p.Name, Pool: p.Spec.Pool, Boot: p.Status.Boot,
 		Live: ok && ago < silence, Renewed: true,
 		Out:      p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyLeft,
 		Reported: p.Status.Boot != "" && p.Status.Phase == v1alpha1.ProxyServing,
 		// Reports are read after Proxies, so that they are as new.
 		Settled: true,
-		Held:    p.Status.Held, Through: proof.ParseThrough(p.Status.Through), Reports: map[string]*v1alpha1.ProxyReport{},
+		Held:    p.Status.Held, Through: ack.ParseThrough(p.Status.Through), Reports: map[string]*v1alpha1.ProxyReport{},
 	}
 	for _, text := range p.Spec.Addresses {
 		if a, err := netip.ParseAddr(text); err == nil {
@@ -53,7 +53,7 @@ func view(o *Objects, p *v1alpha1.Proxy) *proof.Proxy {
 		case p.Status.Boot:
 			var t v1alpha1.Through
 			if err := json.Unmarshal([]byte(lease.Annotations[v1alpha1.AnnotationThrough]), &t); err == nil {
-				v.Through = v.Through.Max(proof.ParseThrough(t))
+				v.Through = v.Through.Max(ack.ParseThrough(t))
 			}
 		default:
 			v.Reported = false
@@ -68,7 +68,7 @@ func view(o *Objects, p *v1alpha1.Proxy) *proof.Proxy {
 }
 
 // proxyState says in words how a proxy is; Broken: it can't serve.
-func proxyState(o *Objects, v *proof.Proxy) (State, string, *metav1.Time) {
+func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
 	p, lease := o.Proxies[i], o.lease(v1alpha1.SystemNamespace, v.Name)
 	ago, renewed := o.renewed(lease)
@@ -193,7 +193,7 @@ func onProxies(n int) string {
 }
 
 // proxyEvidence says how one proxy stands to l. believed: the manager believes that every live proxy has applied it.
-func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *proof.Proxy, believed bool) Evidence {
+func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, believed bool) Evidence {
 	state, text, since := proxyState(o, v)
 	if state != OK {
 		return Evidence{State: state, Text: v.Name + ": " + text, Since: since}
@@ -208,7 +208,7 @@ func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *proof.Proxy, believ
 	if believed {
 		return Evidence{State: OK, Text: v.Name + ": serves it, " + text}
 	}
-	version, err := proof.ParseVersion(l.ResourceVersion)
+	version, err := ack.ParseVersion(l.ResourceVersion)
 	if err == nil && v.Through.LoadBalancers >= version {
 		return Evidence{State: OK, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %d", v.Name, v.Through.LoadBalancers, version)}
 	}
@@ -220,7 +220,7 @@ func against(o *Objects, a *v1alpha1.Address) string {
 	if o.hidden("proxies") || o.hidden("leases") {
 		return ""
 	}
-	var waiting []proof.Waiting
+	var waiting []ack.Waiting
 	for _, v := range views(o, a.Spec.ProxyPool) {
 		if v.Out || gone(v, a) {
 			continue
@@ -229,16 +229,16 @@ func against(o *Objects, a *v1alpha1.Address) string {
 		if !v.Live {
 			why = "is silent"
 		}
-		waiting = append(waiting, proof.Waiting{Proxy: v.Name, Why: why})
+		waiting = append(waiting, ack.Waiting{Proxy: v.Name, Why: why})
 	}
 	if len(waiting) == 0 {
 		return ""
 	}
-	return ", waiting for proxies: " + proof.Names(waiting)
+	return ", waiting for proxies: " + ack.Names(waiting)
 }
 
 // gone: the proxy lists it so in a namespace of a holder.
-func gone(v *proof.Proxy, a *v1alpha1.Address) bool {
+func gone(v *ack.Proxy, a *v1alpha1.Address) bool {
 	for _, report := range v.Reports {
 		for _, e := range report.Addresses {
 			if e.Name == a.Name && e.UID == string(a.UID) && e.State == v1alpha1.ReportedGone {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -32,8 +32,8 @@ var errClosedEarly = errors.New("accepted, then closed without data")
 
 // withTrafficFailure adds the traffic failure in l's Degraded condition, if any, to the stage about its targets.
 func withTrafficFailure(targets Rung, l *clusterv1.LoadBalancer) []Rung {
-	if targets.Reason == clusterv1.ReasonNoTargets && build.ForService(l) {
-		targets.Message, targets.Fix, _ = strings.Cut(build.NoTargets(l), ". ")
+	if targets.Reason == clusterv1.ReasonNoTargets && translate.ForService(l) {
+		targets.Message, targets.Fix, _ = strings.Cut(translate.NoTargets(l), ". ")
 		targets.Evidence = nil // It names objects that only the agent writes.
 	}
 	c := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
@@ -61,7 +61,7 @@ func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string,
 		host = "unknown"
 	}
 	for _, a := range l.Status.Addresses {
-		for _, p := range build.Ports(l) {
+		for _, p := range translate.Ports(l) {
 			if p.Protocol == "" || p.Protocol == clusterv1.ProtocolTCP {
 				e.Connections = append(e.Connections, Connection{Host: host, Address: net.JoinHostPort(a.Value, strconv.Itoa(int(p.Port)))})
 			}

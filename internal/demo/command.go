@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // command is a subcommand of fairlead that a person has started.

@@ -1,4 +1,4 @@
-// Package demo shows a fleet (internal/fleet) to a person, or checks its story
+// Package demo shows a fleet (test/framework/fleet) to a person, or checks its story
 // without one.
 //
 //	Options ─▶ Fleet of a hub and two tenant clusters, with examples/*.yaml

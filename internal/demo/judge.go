@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 // A window in which this machine could not send as much as it must proves nothing. That is no error of the step, which goes on to its

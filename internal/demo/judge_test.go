@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/fleet"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 // made is what a window of ten seconds measured in which that many requests were sent and failed, in its last second.

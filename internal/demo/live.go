@@ -11,8 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/fleet"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/traffic"
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 

@@ -4,7 +4,7 @@ import (
 	"io"
 	"time"
 
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 // Options of Run and Check.

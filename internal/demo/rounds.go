@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )

@@ -17,9 +17,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
 	"github.com/prometheus/client_golang/prometheus"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -257,7 +257,7 @@ func (w *world) start(stateDir string) {
 	o := Options{
 		Name: "edge-1", Pool: "edge", Version: "test", Addresses: w.own, Hub: w.hub, Source: fakeSource{},
 		NewBuilder: func() Builder {
-			return build.New(build.Options{ProxyPool: "edge", Addresses: w.own, Check: w.dp.Check})
+			return translate.New(translate.Options{ProxyPool: "edge", Addresses: w.own, Check: w.dp.Check})
 		},
 		Dataplane: w.dp, Checker: w.checker, Probe: w.probe, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),

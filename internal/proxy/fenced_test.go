@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 )
 
 // A fenced proxy serves nothing before its hub says otherwise, whichever that is.
@@ -105,7 +105,7 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 func TestAFencedProxyDoesNotFreeze(t *testing.T) {
 	f := newFleet()
 	in := newInbox(func(Resource, string) {})
-	o := Options{Pool: "edge", NewBuilder: func() Builder { return build.New(build.Options{ProxyPool: "edge"}) }, Logger: slog.New(slog.DiscardHandler)}
+	o := Options{Pool: "edge", NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge"}) }, Logger: slog.New(slog.DiscardHandler)}
 	l := newLoop(o, in, newOwn(in), newMailbox(), nil, &atomic.Bool{})
 	in.Wrote(0, "one", "px", 5)
 	list := func(version, hub string, objects ...Object) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -18,7 +18,7 @@ func TestWhatWaitsForTheFirstViewIsEachObjectOnce(t *testing.T) {
 	metrics := NewMetrics(prometheus.NewRegistry())
 	in := newInbox(metrics.event)
 	o := Options{
-		NewBuilder: func() Builder { return build.New(build.Options{ProxyPool: "edge"}) },
+		NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge"}) },
 		Logger:     slog.New(slog.DiscardHandler), Metrics: metrics,
 	}
 	l := newLoop(o, in, newOwn(in), newMailbox(), nil, &atomic.Bool{})

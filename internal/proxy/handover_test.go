@@ -16,12 +16,12 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/wire"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/test/framework/traffic"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -145,7 +145,7 @@ func (s *site) startBlind(change func(*Options)) *process {
 	dp := builtin.New(builtin.Options{BindAs: []builtin.Translation{{From: netip.MustParsePrefix("192.0.2.0/24"), To: netip.MustParsePrefix("127.84.0.0/24")}}})
 	o := Options{
 		Name: "edge-1", Pool: "edge", Version: "test", Hub: s.hub, Source: fakeSource{},
-		NewBuilder: func() Builder { return build.New(build.Options{ProxyPool: "edge", Check: dp.Check}) },
+		NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge", Check: dp.Check}) },
 		Dataplane:  dp, Checker: &fakeChecker{changed: make(chan struct{}, 1)}, StateDir: s.dir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.NewTextHandler(lines{s.t}, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}

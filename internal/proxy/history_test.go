@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
+	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -18,7 +18,7 @@ func TestAnotherHistoryHasTheSameGenerations(t *testing.T) {
 			Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n", UID: "n", Addresses: []string{address}}}},
 		}}
 	}
-	v := NewView("edge", build.New(build.Options{ProxyPool: "edge"}))
+	v := NewView("edge", translate.New(translate.Options{ProxyPool: "edge"}))
 	list := func(address, version string) Wanted {
 		for r := range resources {
 			var all []Object

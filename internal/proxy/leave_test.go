@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -34,7 +34,7 @@ func (s *site) leave(timeout time.Duration, change func(*LeaveOptions)) error {
 			return builtin.New(builtin.Options{}), nil
 		},
 		NewBuilder: func(pool string, dp dataplane.Dataplane) Builder {
-			return build.New(build.Options{ProxyPool: pool, Check: dp.Check})
+			return translate.New(translate.Options{ProxyPool: pool, Check: dp.Check})
 		},
 		Logger: slog.New(slog.NewTextHandler(lines{s.t}, nil)),
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
 )
 
 // releasing names each address that is to be released, in each holder's namespace, what is released longest first: Gone when its
@@ -29,7 +29,7 @@ func releasing(s *served, in func(string) *content) {
 				e.State, e.OpenConnections = v1alpha1.ReportedDraining, e.OpenConnections+s.Observation.Closing[f]
 			}
 		}
-		whole, sockets := build.ServedAt(a, s.Own)
+		whole, sockets := translate.ServedAt(a, s.Own)
 		for _, at := range whole {
 			s.listening(lb.Socket{Address: at}, func(x lb.Socket) bool { return x.Address == at }, stands)
 			for _, f := range closing[at] {
@@ -95,7 +95,7 @@ func (o *otherGrants) have(f lb.FrontendID, a *v1alpha1.Address) bool {
 	if o.of == nil {
 		o.of = map[lb.FrontendID][]*v1alpha1.Address{}
 		for _, x := range slices.Concat(o.served.Beside, o.served.Releasing) {
-			for _, id := range build.FrontendsOf(x, o.served.Own) {
+			for _, id := range translate.FrontendsOf(x, o.served.Own) {
 				o.of[id] = append(o.of[id], x)
 			}
 		}

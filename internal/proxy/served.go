@@ -9,9 +9,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/build"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
 )
 
 // served is what runs after an Apply, whole: what the reporter speaks of. It
@@ -86,7 +86,7 @@ type namespaceChecks struct {
 // ofTargetGroup says that what was found out in a way says something of a TargetGroup, and not of single LoadBalancers that
 // have another check; c may be nil.
 func (c *namespaceChecks) ofTargetGroup(name, check string) bool {
-	return c == nil || build.OfTargetGroup(c.of[name], check)
+	return c == nil || translate.OfTargetGroup(c.of[name], check)
 }
 
 func newWatched(pool string, own []netip.Addr) *watched {
@@ -163,7 +163,7 @@ func (w *watched) note(c Change) {
 
 // noteBeside takes in what is granted at this host's own addresses; nil: it is gone.
 func (w *watched) noteBeside(k Key, a *v1alpha1.Address) {
-	if a != nil && !build.GrantedAtHost(a, w.pool, w.own) {
+	if a != nil && !translate.GrantedAtHost(a, w.pool, w.own) {
 		a = nil
 	}
 	if keep(w.beside, k, a) {

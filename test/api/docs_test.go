@@ -60,7 +60,7 @@ func testDocs(t *testing.T, h *hub) {
 // Every condition and every reason is in docs/api.md.
 func TestDocsNameConditionsAndReasons(t *testing.T) {
 	page := read(t, "../../docs/api.md")
-	for _, path := range []string{"../../api/cluster/v1beta1/conditions.go", "../../api/fairlead/v1alpha1/conditions.go", "../../internal/agent/service/judge.go"} {
+	for _, path := range []string{"../../api/cluster/v1beta1/conditions.go", "../../api/fairlead/v1alpha1/conditions.go", "../../internal/agent/source/service/judge.go"} {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
 		if err != nil {
 			t.Fatal(err)

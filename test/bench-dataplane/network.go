@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 	"github.com/ti-mo/conntrack"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 // measureBursts measures a burst of many clients, which the machine's cores bound, and one

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"fairlead.dev/fairlead/internal/fleet"
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/netns"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )

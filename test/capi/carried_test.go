@@ -16,8 +16,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/utils/ptr"
@@ -164,7 +164,7 @@ func (c *carried) has(h *hub, b *balancer) {
 			if err := h.api.Get(c.t.Context(), client.ObjectKeyFromObject(m), has); err != nil {
 				return err
 			}
-			if !member.Hooked(has.Annotations, l.Name) {
+			if !lifecycle.Hooked(has.Annotations, l.Name) {
 				return fmt.Errorf("Machine %s isn't held: %v", m.Name, has.Annotations)
 			}
 		}

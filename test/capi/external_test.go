@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"

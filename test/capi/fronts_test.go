@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 // A front must fail in the ways in which an API server fails, or what is judged on it says nothing.

@@ -9,8 +9,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -21,7 +21,7 @@ func (c *cluster) has(n int) {
 		var names []string
 		for _, m := range c.machines() {
 			names = append(names, m.Name)
-			if hooked := member.Hooked(m.Annotations, l.Name); hooked != (c.members == held) {
+			if hooked := lifecycle.Hooked(m.Annotations, l.Name); hooked != (c.members == held) {
 				return fmt.Errorf("Machine %s is held: %t, %v", m.Name, hooked, m.Annotations)
 			}
 		}

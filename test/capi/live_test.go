@@ -14,8 +14,8 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
@@ -38,7 +38,7 @@ func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then cluste
 		if err := c.hub.api.Patch(c.t.Context(), c.loadBalancer, client.RawPatch(types.MergePatchType, []byte(text))); err != nil {
 			c.t.Fatal(err)
 		}
-		key := member.HookKey(kind, c.loadBalancer.Name)
+		key := lifecycle.HookKey(kind, c.loadBalancer.Name)
 		kubetest.Eventually(c.t, soon, "hook "+key+" of each Machine", func(context.Context) error {
 			for _, m := range c.machines() {
 				if _, has := m.Annotations[key]; !has {
@@ -60,7 +60,7 @@ func (c *cluster) waits(m *capiv1.Machine, reason string) {
 		if at == nil || at.Reason != reason {
 			return fmt.Errorf("it says %+v", at)
 		}
-		if !member.Hooked(m.Annotations, c.loadBalancer.Name) {
+		if !lifecycle.Hooked(m.Annotations, c.loadBalancer.Name) {
 			return errors.New("it isn't held")
 		}
 		return nil
@@ -138,7 +138,7 @@ func (c *cluster) left() {
 		c.t.Fatal(err)
 	}
 	for _, m := range c.machines() {
-		if member.HookedByAny(m.Annotations) {
+		if lifecycle.HookedByAny(m.Annotations) {
 			c.t.Errorf("%s has %v", nameOf(&m), m.Annotations)
 		}
 	}

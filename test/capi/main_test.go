@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 // lan is the one address that isn't loopback's. The kernel has this host's own connections come from it where nftables hides who

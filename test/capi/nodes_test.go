@@ -14,8 +14,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -97,7 +97,7 @@ func nodes(h *hub) {
 	disable(`"maintenance"`)
 	has("node-b", "node-c")
 	for _, b := range balancers { // what is there may end now
-		h.says(node, b.LoadBalancer, member.Disabled)
+		h.says(node, b.LoadBalancer, lifecycle.Disabled)
 	}
 	fronts["node-a"].crash()
 	more()
@@ -127,7 +127,7 @@ func nodes(h *hub) {
 		}
 	}
 	wait(h.t, h.api, node, soon, "to have nothing of load balancers any more", func(n *corev1.Node) error {
-		if a := n.Annotations[member.StatusAnnotation]; a != "" {
+		if a := n.Annotations[lifecycle.StatusAnnotation]; a != "" {
 			return fmt.Errorf("it says %s", a)
 		}
 		return nil
@@ -147,10 +147,10 @@ func (h *hub) sendsTo(l *clusterv1.LoadBalancer, active []string) {
 }
 
 // says waits until a Node's annotation has its state for a load balancer.
-func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s member.State) {
+func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State) {
 	h.t.Helper()
 	wait(h.t, h.api, n, soon, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
-		if a := n.Annotations[member.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
+		if a := n.Annotations[lifecycle.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
 			return fmt.Errorf("it says %q", a)
 		}
 		return nil

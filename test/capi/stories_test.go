@@ -14,8 +14,8 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
 )
 
@@ -307,7 +307,7 @@ func (c *cluster) noticed(v *visitor, machine string) {
 	if c.members != written {
 		wait(c.t, c.hub.api, c.loadBalancer, soon, machine+" to be unhealthy", func(l *clusterv1.LoadBalancer) error {
 			for _, t := range l.Status.Targets {
-				if t.Name == machine && t.State == string(member.Unhealthy) {
+				if t.Name == machine && t.State == string(lifecycle.Unhealthy) {
 					return nil
 				}
 			}
@@ -341,7 +341,7 @@ func remediatedWell(c *cluster, v *visitor) {
 	c.patch(m, `{"metadata":{"annotations":{"`+capiv1.RemediateMachineAnnotation+`":""}}}`)
 	if c.members == held {
 		kubetest.Eventually(c.t, soon, nameOf(m)+" to be drained", func(ctx context.Context) error { return c.drained(ctx, m.Name) })
-		if has := c.machine(m.Name); !member.Hooked(has.Annotations, c.loadBalancer.Name) {
+		if has := c.machine(m.Name); !lifecycle.Hooked(has.Annotations, c.loadBalancer.Name) {
 			c.t.Errorf("Machine %s isn't held: %v, %v", m.Name, has.Annotations, whatIsWrong(has.Status.Conditions))
 		}
 	}

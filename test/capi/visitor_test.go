@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 const (

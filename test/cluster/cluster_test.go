@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/traffic"
 	"fairlead.dev/fairlead/test/cluster"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 // TestSingleNode uses one node as hub, tenant, proxy host and only target.

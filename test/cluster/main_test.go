@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/traffic"
 	"fairlead.dev/fairlead/test/cluster"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"syscall"
 
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 //go:embed kubeadm.yaml

@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // Pods of node n, counted from 1, are in 10.244.n.0/24 and fd00:10:244:n::/64, as hollow nodes have them.

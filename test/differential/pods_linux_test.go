@@ -11,8 +11,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // realPod answers as a hollow Pod does (testkit.Answer), at addresses of a namespace.

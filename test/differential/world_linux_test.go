@@ -15,9 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/netns"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 // world is one of the two ways in which the Services are served, seen by a client.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/demo"
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // page is what a person has read, and can be waited for.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/demo"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 // away is how long the hub is, for both stories take their time: a minute else. A node that dies in a quarter of it is found down within

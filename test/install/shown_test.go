@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/health"
+	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/resolve"
 	"github.com/prometheus/client_golang/prometheus"

@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	"golang.org/x/sys/unix"
 )
 

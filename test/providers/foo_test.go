@@ -20,8 +20,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 

@@ -15,9 +15,9 @@ import (
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
 	"fairlead.dev/fairlead/examples/foo-provider/foo"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -33,7 +33,7 @@ func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) 
 	m.SetKind("Machine")
 	m.SetNamespace(namespace)
 	m.SetName(name)
-	m.SetLabels(map[string]string{clusterv1.ClusterNameLabel: cluster, member.ControlPlaneLabel: ""})
+	m.SetLabels(map[string]string{clusterv1.ClusterNameLabel: cluster, lifecycle.ControlPlaneLabel: ""})
 	m.SetFinalizers([]string{"machine.cluster.x-k8s.io"})
 	h.create(t, m)
 	kubetest.Eventually(t, patience, "Machine "+name+" to have an address", func(ctx context.Context) error {
@@ -102,7 +102,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 	kill(t, controller)
 	hooked := func(m *unstructured.Unstructured) (bool, error) {
 		err := h.api.Get(t.Context(), client.ObjectKeyFromObject(m), m)
-		return member.Hooked(m.GetAnnotations(), name), err
+		return lifecycle.Hooked(m.GetAnnotations(), name), err
 	}
 	if has, err := hooked(leaves); err != nil || !has {
 		t.Errorf("it is on its way out, and its hook is there: %t, %v", has, err)

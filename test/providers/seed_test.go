@@ -16,8 +16,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
-	"fairlead.dev/fairlead/internal/member"
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -179,8 +179,8 @@ func (h *hub) areActive(t *testing.T, l *clusterv1.LoadBalancer, machines ...*un
 	for _, m := range machines {
 		names = append(names, m.GetName())
 		wait(t, h, m, "labelled and active", func(m *unstructured.Unstructured) error {
-			if m.GetLabels()[member.NameAnnotation] != l.Name && l.Spec.InfrastructureRef != nil ||
-				m.GetAnnotations()[member.NameAnnotation] != l.Name || m.GetAnnotations()[member.StatusAnnotation] != "active" {
+			if m.GetLabels()[lifecycle.NameAnnotation] != l.Name && l.Spec.InfrastructureRef != nil ||
+				m.GetAnnotations()[lifecycle.NameAnnotation] != l.Name || m.GetAnnotations()[lifecycle.StatusAnnotation] != "active" {
 				return fmt.Errorf("it has the labels %v and annotations %v", m.GetLabels(), m.GetAnnotations())
 			}
 			return nil
@@ -264,7 +264,7 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	says := func(m *unstructured.Unstructured, state string) {
 		t.Helper()
 		wait(t, h, m, state, func(m *unstructured.Unstructured) error {
-			if m.GetAnnotations()[member.StatusAnnotation] != state {
+			if m.GetAnnotations()[lifecycle.StatusAnnotation] != state {
 				return fmt.Errorf("it has %v", m.GetAnnotations())
 			}
 			return nil
@@ -283,7 +283,7 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	h.areActive(t, l, b)
 	annotate(func(all map[string]string) { delete(all, clusterv1.DisabledAnnotation) })
 	h.areActive(t, l, a, b)
-	if !member.Hooked(b.GetAnnotations(), l.Name) {
+	if !lifecycle.Hooked(b.GetAnnotations(), l.Name) {
 		t.Errorf("it has no hook: %v", b.GetAnnotations())
 	}
 	if err := h.api.Delete(t.Context(), b); err != nil {
@@ -291,7 +291,7 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	}
 	says(b, "removed")
 	wait(t, h, b, "let go", func(m *unstructured.Unstructured) error {
-		if member.Hooked(m.GetAnnotations(), l.Name) {
+		if lifecycle.Hooked(m.GetAnnotations(), l.Name) {
 			return fmt.Errorf("it has %v", m.GetAnnotations())
 		}
 		return nil

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 // hubRestored: the hub's etcd goes back to an older copy, once with versions that go back too, and once with versions that an

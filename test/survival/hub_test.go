@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 // hubAway: the hub's API server is away for long. Meanwhile a node dies, and every program of ours is restarted. Traffic goes

@@ -5,7 +5,7 @@ package survival
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 func TestHubOutage(t *testing.T) {

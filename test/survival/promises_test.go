@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/testkit"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // named is how docs/reliability.md and docs/services.md name tests of a folder: `A`, `B` and `C` in `folder`.

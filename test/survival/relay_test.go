@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 // startRelay lives as long as the test.

@@ -5,7 +5,7 @@ package survival
 import (
 	"testing"
 
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 // inKernel are the failures of a fleet whose kernels carry the traffic: nothing of ours that dies may cost a connection.

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/internal/fleet"
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/testkit"
-	"fairlead.dev/fairlead/internal/testkit/kubetest"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // fromEnv names a commit to upgrade from instead of the baseline.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/fleet"
+	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
 // files sees each version serve, while the hub is away, what the other's last-good file says.

@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 // TestPurgeTakesWhatAKilledProcessLeft and nothing of others.

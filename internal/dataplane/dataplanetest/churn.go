@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 func churnFlows() []flow {
@@ -86,7 +86,7 @@ func churnFlows() []flow {
 	}
 }
 
-// page is a service whose members answer as internal/traffic asks.
+// page is a service whose members answer as test/framework/traffic asks.
 func page(members ...lb.Member) service {
 	s := web(members...)
 	s.port = webPort

@@ -15,8 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"fairlead.dev/fairlead/internal/testkit/netns"
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 // Ports that members listen on, IPv4 and IPv6 alike.
@@ -27,7 +27,7 @@ const (
 	otherPort = 7001
 	// headedPort is the same for TCP connections that begin with a PROXY header, whose client it says that it sees.
 	headedPort = 7002
-	// webPort answers as internal/traffic asks.
+	// webPort answers as test/framework/traffic asks.
 	webPort = 8080
 	// healthPort answers checks over HTTP.
 	healthPort = 8081

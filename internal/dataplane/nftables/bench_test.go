@@ -10,7 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 // fleet is n frontends of n/100 tenants, each over one group of some nodes.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 	"github.com/ti-mo/conntrack"
 )
 

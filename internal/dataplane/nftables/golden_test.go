@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata")

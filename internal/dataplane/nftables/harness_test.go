@@ -21,7 +21,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 // world is a client, this host with the data plane, and a host with the members behind it:

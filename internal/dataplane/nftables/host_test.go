@@ -10,7 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 )
 
 func (w *world) has(a string) bool {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/dataplane/nl"
-	"fairlead.dev/fairlead/internal/testkit/netns"
+	"fairlead.dev/fairlead/test/framework/netns"
 	"golang.org/x/sys/unix"
 )
 

@@ -19,7 +19,7 @@ import (
 	"sync"
 	"syscall"
 
-	"fairlead.dev/fairlead/internal/traffic"
+	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
 func main() {

@@ -1,0 +1,76 @@
+package lifecycle
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+)
+
+func TestLook(t *testing.T) {
+	plain := func(change ...func(*ack.Proxy)) *ack.Proxy {
+		p := &ack.Proxy{
+			Name: "edge-1", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{TargetGroups: 7, Addresses: 7},
+			Reports: map[string]*v1alpha1.ProxyReport{},
+		}
+		for _, f := range change {
+			f(p)
+		}
+		return p
+	}
+	says := func(state v1alpha1.ReportedState, change ...func(*v1alpha1.ReportedMember)) func(*ack.Proxy) {
+		return func(p *ack.Proxy) {
+			e := v1alpha1.ReportedMember{GroupUID: "g", TargetUID: "m", Address: "10.0.0.1", Check: "HTTPS:6443/readyz", State: state, Message: "status 503."}
+			for _, f := range change {
+				f(&e)
+			}
+			p.Reports["ns"] = &v1alpha1.ProxyReport{Members: []v1alpha1.ReportedMember{e}}
+		}
+	}
+	silent := func(p *ack.Proxy) { p.Live = false }
+	asked := Asked{Removal: ack.Removal{Namespace: "ns", GroupUID: "g", TargetUID: "m", Address: "10.0.0.1", Version: 7}}
+	nowhere := asked
+	nowhere.Address = ""
+	byHTTP := asked
+	byHTTP.Counts = func(check string) bool { return check == "HTTP:80/" }
+	for name, c := range map[string]struct {
+		m                        Asked
+		proxies                  []*ack.Proxy
+		live, healthy, unhealthy int
+	}{
+		"none":                         {asked, nil, 0, 0, 0},
+		"one":                          {asked, []*ack.Proxy{plain()}, 1, 1, 0},
+		"finds it unhealthy":           {asked, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy)), plain()}, 2, 1, 1},
+		"has not checked it":           {asked, []*ack.Proxy{plain(says(v1alpha1.ReportedUnchecked))}, 1, 0, 0},
+		"speaks of another member":     {asked, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy, func(e *v1alpha1.ReportedMember) { e.TargetUID = "n" }))}, 1, 1, 0},
+		"speaks of another group":      {asked, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy, func(e *v1alpha1.ReportedMember) { e.GroupUID = "h" }))}, 1, 1, 0},
+		"speaks of another check":      {byHTTP, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy))}, 1, 1, 0},
+		"has not applied it":           {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Through.TargetGroups = 6 })}, 1, 0, 0},
+		"has reports on the way":       {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Settled = false })}, 1, 0, 0},
+		"can't write its report":       {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Held = []string{"ns"} })}, 1, 0, 0},
+		"has more than fits":           {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Reports["ns"] = &v1alpha1.ProxyReport{Truncated: true} })}, 1, 0, 0},
+		"is silent":                    {asked, []*ack.Proxy{plain(silent)}, 0, 0, 0},
+		"is fenced":                    {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Out = true })}, 0, 0, 0},
+		"starts":                       {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Reported = false })}, 0, 0, 0},
+		"serves on what it had before": {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.HubChanged, p.Through.Addresses = "HubRestored", 0 })}, 0, 0, 0},
+		"a member without an address":  {nowhere, []*ack.Proxy{plain()}, 1, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := Look(c.m, c.proxies)
+			if s.Live != c.live || s.Healthy != c.healthy || s.Unhealthy != c.unhealthy || s.Gone {
+				t.Errorf("%+v", s)
+			}
+			if s.Unhealthy > 0 && s.Why != "edge-1: HTTPS:6443/readyz status 503" {
+				t.Errorf("why: %q", s.Why)
+			}
+		})
+	}
+	out := asked
+	out.Draining = true
+	if s := Look(out, []*ack.Proxy{plain(says(v1alpha1.ReportedGone)), plain(silent)}); s.Gone || len(s.Against) != 1 {
+		t.Errorf("a silent proxy counts for a removal: %+v", s)
+	}
+	if s := Look(out, []*ack.Proxy{plain(says(v1alpha1.ReportedGone))}); !s.Gone {
+		t.Errorf("all have stopped: %+v", s)
+	}
+}

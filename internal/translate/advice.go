@@ -1,0 +1,65 @@
+package translate
+
+import (
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+// targetSource is what the owner of a LoadBalancer has to look at when its targets fail.
+type targetSource int
+
+const (
+	fromTargetGroups targetSource = iota
+	fromNodes
+	// fromEndpoints is a Service with its own targets: Pods, or another load balancer's address.
+	fromEndpoints
+)
+
+func targetSourceOf(l *clusterv1.LoadBalancer) targetSource {
+	if !strings.HasPrefix(l.Annotations[v1alpha1.AnnotationOrigin], "Service/") || l.Spec.Selector == nil {
+		return fromTargetGroups
+	}
+	if l.Spec.Selector.MatchLabels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes {
+		return fromNodes
+	}
+	return fromEndpoints
+}
+
+// ForService reports whether an agent created l for a tenant's Service.
+func ForService(l *clusterv1.LoadBalancer) bool { return targetSourceOf(l) != fromTargetGroups }
+
+// NoTargets explains why l has no target and how to add one, in terms of objects that its owner can see.
+func NoTargets(l *clusterv1.LoadBalancer) string {
+	switch targetSourceOf(l) {
+	case fromNodes:
+		return "no Node is a target, so connections are refused. " +
+			"Remove the label node.kubernetes.io/exclude-from-external-load-balancers (kubeadm sets it on control plane nodes) or the annotation " +
+			clusterv1.DisabledAnnotation + " from a Node, or add a Node. If Pod IPs are routable, you can instead annotate the Service with fairlead.dev/target-type=Pod."
+	case fromEndpoints:
+		return "the Service has no ready Pod, so connections are refused. Check the Service's selector, the readiness of its Pods, and that they define its targetPort."
+	}
+	return "no TargetGroup that matches the selector has a serving target, so connections are refused. " +
+		"Add a target, label a TargetGroup, or correct spec.selector."
+}
+
+// TrafficFix returns the fix for a traffic failure of l that a proxy reported with this reason.
+func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
+	switch source := targetSourceOf(l); {
+	case reason == clusterv1.ReasonForwardingBlocked:
+		return "The hub's operator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
+			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
+	case reason == clusterv1.ReasonNoReturnPath:
+		return "With clientAddress: Keep, targets must route replies through the proxy. Add that route, or use a class with clientAddress: Hide."
+	case source == fromTargetGroups:
+		return "Check that the targets are running and that no firewall blocks the proxy."
+	case source == fromEndpoints:
+		return "Check that the Service's Pods listen on its targetPort, that the proxy has a route to that address, and that no NetworkPolicy or firewall blocks it."
+	case reason == clusterv1.ReasonTargetsUnreachable:
+		return "Check that the Service has ready Pods that listen on its targetPort, and that no firewall or NetworkPolicy blocks the node port."
+	case l.Spec.HealthCheck != nil:
+		return "With externalTrafficPolicy: Local, only Nodes with a ready Pod of the Service pass. Check the Pods, and that no firewall blocks the health check port."
+	}
+	return "Check that the Nodes and kube-proxy are running, that the Service has ready Pods, and that no firewall blocks the health check port."
+}
