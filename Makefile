@@ -9,8 +9,9 @@ TAGS := -tags e2e,long,external
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: build kube ## A hub, two tenant clusters and two proxies on this machine; ARGS=--check runs its story and ends
-	bin/fairlead demo $(ARGS)
+demo: build kube ## A hub, two tenant clusters and two proxies on this machine; ARGS=--check runs a short tour and exits
+	$(BIG) go build -o bin/fairlead-demo ./cmd/fairlead-demo
+	bin/fairlead-demo $(ARGS)
 
 test: build kube ## Unit and API server tests; needs no root
 	@hack/test.sh unit

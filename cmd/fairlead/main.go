@@ -69,6 +69,6 @@ func newRootCommand() *cobra.Command {
 		return err
 	}
 	root.PersistentFlags().StringVar(&log.Level, "log-level", "info", "what processes log: debug, info, warn or error")
-	root.AddCommand(newAgentCommand(log), newCheckCommand(), newDemoCommand(), newDrainCommand(), newExplainCommand(), newManagerCommand(log), newProxyCommand(log), newStatusCommand(), newVersionCommand())
+	root.AddCommand(newAgentCommand(log), newCheckCommand(), newDrainCommand(), newExplainCommand(), newManagerCommand(log), newProxyCommand(log), newStatusCommand(), newVersionCommand())
 	return root
 }

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// eachKey has a terminal give each key at once, and show none; Ctrl-C stays what it is. restore takes that back.
-func eachKey(terminal *os.File) (restore func(), err error) {
+// unbufferInput turns off line buffering and echo. Unlike raw mode, it leaves Ctrl-C working.
+func unbufferInput(terminal *os.File) (restore func(), err error) {
 	fd := int(terminal.Fd())
 	before, err := unix.IoctlGetTermios(fd, unix.TCGETS)
 	if err != nil {
@@ -22,7 +22,7 @@ func eachKey(terminal *os.File) (restore func(), err error) {
 	}
 	return func() {
 		if err := unix.IoctlSetTermios(fd, unix.TCSETS, before); err != nil {
-			fmt.Fprintf(os.Stderr, "setting the terminal's mode back (stty sane does it): %s\n", err)
+			fmt.Fprintf(os.Stderr, "failed to restore the terminal (run stty sane): %s\n", err)
 		}
 	}, nil
 }

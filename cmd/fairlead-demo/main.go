@@ -1,0 +1,71 @@
+// Command fairlead-demo runs a hub, two tenant clusters and two proxies on this machine. It starts
+// the fairlead and kube binaries as child processes.
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+
+	"fairlead.dev/fairlead/internal/demo"
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := newCommand().ExecuteContext(ctx)
+	stop()
+	if err != nil {
+		os.Exit(1)
+	}
+}
+
+func newCommand() *cobra.Command {
+	o := demo.Options{}
+	check := false
+	c := &cobra.Command{
+		Use:   "fairlead-demo",
+		Short: "Run a hub, two tenant clusters and two proxies on this machine",
+		Long: `Start a hub and two tenant clusters of three nodes each, the manager, two agents and two proxies.
+Then apply the example Services and show live traffic until Ctrl-C. On a terminal, press the listed
+keys to inject faults. The demo needs neither containers nor root.
+
+With --check, run a one-minute tour of the main features and exit.
+
+With --dataplane nftables, the kernel forwards the traffic. This needs root. The proxies, clients
+and nodes run in temporary network namespaces, so the host's network does not change.`,
+		Args:         cobra.NoArgs,
+		SilenceUsage: true,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			self, err := os.Executable()
+			if err != nil {
+				return fmt.Errorf("locating the fairlead binary: %w", err)
+			}
+			o.Self = filepath.Join(filepath.Dir(self), "fairlead")
+			o.Out, o.Screen = cmd.OutOrStdout(), term.IsTerminal(int(os.Stdout.Fd()))
+			if check {
+				return demo.Check(cmd.Context(), o)
+			}
+			if term.IsTerminal(int(os.Stdin.Fd())) {
+				restore, err := unbufferInput(os.Stdin)
+				if err != nil {
+					return err
+				}
+				defer restore()
+				o.Keys = os.Stdin
+			}
+			return demo.Run(cmd.Context(), o)
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&check, "check", false, "run the tour, verify each step and exit")
+	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane of the proxies: builtin or nftables")
+	f.StringVar(&o.KubeBinary, "kube", "", "path of the kube binary (default: $FAIRLEAD_KUBE, or bin/kube in this repository)")
+	f.StringVar(&o.Dir, "dir", "", "directory in which to keep data, logs and kubeconfigs (default: a temporary directory)")
+	f.BoolVar(&o.Keep, "keep", false, "keep the temporary directory")
+	return c
+}
