@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/provider/contract"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -72,7 +73,7 @@ func (a *attempt) after(u urgency, key string, o Options) urgency {
 	}
 	wait := o.Resync
 	if u == failing {
-		u, wait = underWay, min(o.Poll<<min(a.times, 10), slowest)
+		u, wait = underWay, backoff.Exponential(o.Poll, slowest, a.times)
 	}
 	a.urgency, a.again = u, time.Now().Add(wait)
 	a.times++
@@ -164,13 +165,13 @@ func (p *pass) next(u urgency, changed bool) time.Duration {
 		return 0
 	case failing:
 		p.rec.failures++
-		return min(p.Poll<<min(p.rec.failures-1, 10), slowest)
+		return backoff.Exponential(p.Poll, slowest, p.rec.failures-1)
 	case underWay:
 		p.rec.failures = 0
 		if p.rec.quiet++; changed {
 			p.rec.quiet = 1
 		}
-		return min(p.Poll<<min((p.rec.quiet-1)/4, 10), p.Resync)
+		return backoff.Exponential(p.Poll, p.Resync, (p.rec.quiet-1)/4)
 	}
 	p.rec.failures, p.rec.quiet = 0, 0
 	return p.Resync

@@ -70,7 +70,7 @@ func epochsOf(tenant, hub client.Client) *epochs {
 	log, m := slog.New(slog.DiscardHandler), newMetrics("t")
 	return &epochs{
 		services: &services{tenant: tenant, hub: hub, namespace: "t", filter: service.Filter{Unclassed: true}, defaults: &defaults{}, log: log, metrics: m, propagation: newPropagation(m.propagated),
-			loadBalancers: newMemory[service.Wanted](), way: throttle.New(func(types.NamespacedName) string { return "" }, func(types.NamespacedName) {})},
+			loadBalancers: newMemory[service.Wanted](), way: throttle.NewDeferrer(func(types.NamespacedName) string { return "" }, func(types.NamespacedName) {})},
 		nodes:   &nodes{tenant: tenant, hub: hub, namespace: "t", memory: newMemory[v1alpha1.TargetGroupSpec](), gone: newObserved[string](), log: log, metrics: m},
 		contact: &Contact{tenant: tenant, hub: hub, namespace: "t", log: log},
 		bond:    &Bond{seen: seen{epoch: 2}}, noted: func() {}, log: log,

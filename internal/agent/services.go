@@ -62,7 +62,7 @@ type services struct {
 	backends      *backends
 	podWrites     *memory[struct{}] // the last write to a Pod TargetGroup, by Service
 	// way is the LoadBalancers': in a burst, what is written to Services comes behind them.
-	way *throttle.Way[types.NamespacedName]
+	way *throttle.Deferrer[types.NamespacedName]
 }
 
 // Reconcile does one round for one Service, which may be gone.

@@ -159,7 +159,7 @@ func setupServices(mgr manager.Manager, hub cluster.Cluster, o Options, m *metri
 	}
 	// Nothing yields before the queue is there: yielding begins with the first work from it.
 	if err := c.Watch(source.Func(func(_ context.Context, q queue) error {
-		r.way = throttle.New(
+		r.way = throttle.NewDeferrer(
 			func(types.NamespacedName) string { return o.HubNamespace }, // all are one tenant's
 			func(key types.NamespacedName) { q.Add(reconcile.Request{NamespacedName: key}) },
 		)

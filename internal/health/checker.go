@@ -5,12 +5,12 @@ import (
 	"container/heap"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -361,7 +361,7 @@ func (s *state) pause(err error, verdict lb.Verdict, took time.Duration) time.Du
 		return s.hold
 	}
 	// Probes that began together drift apart.
-	every := time.Duration((0.9 + 0.2*rand.Float64()) * float64(s.Check.Interval))
+	every := backoff.Jitter(s.Check.Interval, 0.9, 1.1)
 	if err != nil && verdict != lb.Unhealthy {
 		return max(every-took, min(every, quickGap)) // one that hung is asked again as soon as one that refused
 	}

@@ -1,4 +1,3 @@
-// Package kube holds what the controllers share: writing a status when it
-// differs, whose Tenant a namespace is, at which version content was first
-// seen, a queue that others may put keys into, and turns that changes take.
+// Package kube holds helpers that controllers share: status patches, finalizers, events and
+// access to work queues.
 package kube

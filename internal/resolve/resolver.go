@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/lb"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -284,10 +284,10 @@ func (r *Resolver) follow(ctx context.Context, name string, s *state) {
 			if known {
 				from = r.o.Interval
 			}
-			wait = min(from<<min(failures, 16), lastPause*r.o.Interval)
+			wait = backoff.Exponential(from, lastPause*r.o.Interval, failures)
 			failures++
 		}
-		timer.Reset(time.Duration((0.9 + 0.2*rand.Float64()) * float64(wait)))
+		timer.Reset(backoff.Jitter(wait, 0.9, 1.1))
 	}
 }
 

@@ -1,10 +1,6 @@
-// Package throttle puts writes that no traffic waits for behind those that traffic waits for,
-// while many of the latter come:
+// Package throttle limits the write load that controllers put on an API server.
 //
-//	Urgent: a LoadBalancer, an Address ──▶ written at once, always
-//	Yields: a status, a finalizer ──▶ written at once, or after the burst, or after three seconds
-//
-// A write costs an API server some milliseconds of its processors' time, a status of a custom
-// resource twice as much as its creation. In a burst they are what answering waits for.
-// One object alone is never held up.
+//   - [Deferrer] postpones status and finalizer writes during a burst of writes that traffic depends on.
+//   - [FairQueue] keeps a tenant whose objects change constantly from delaying other tenants.
+//   - [WriteLimiter] spaces out updates of informational status fields.
 package throttle

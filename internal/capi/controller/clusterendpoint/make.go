@@ -23,11 +23,6 @@ const (
 	EventOtherClass = "LoadBalancerOfOtherClass"
 )
 
-// Recorder writes one event about a Cluster.
-type Recorder interface {
-	Event(cluster *unstructured.Unstructured, kind, reason, message string)
-}
-
 // make makes the LoadBalancer that a Cluster asks for by naming a class, if there is none of its name. One that is there is left
 // as it is, and one whose Cluster asks no more, too: only people take a control plane's address away.
 func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, named string, f *fronts, mirrored rules.HostPort) error {

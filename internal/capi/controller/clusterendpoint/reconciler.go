@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -30,7 +31,7 @@ type Options struct {
 	// Kinds says in which version the hub serves a kind, if at all.
 	Kinds meta.RESTMapper
 	// Events tells people about Clusters; nil: it doesn't.
-	Events Recorder
+	Events kube.Recorder[*unstructured.Unstructured]
 	// Who this is; the manager, if not told.
 	Who contract.Who
 	// Elsewhere speaks for the hub where that is another cluster than the Clusters'; nil: it is this one.

@@ -40,11 +40,6 @@ type Clusters interface {
 	Look(ctx context.Context, key types.NamespacedName) (clusterendpoint.Cluster, error)
 }
 
-// Recorder writes one event about a LoadBalancer.
-type Recorder interface {
-	Event(lb *clusterv1.LoadBalancer, kind, reason, message string)
-}
-
 // Options of a Reconciler.
 type Options struct {
 	Logger *slog.Logger
@@ -61,7 +56,7 @@ type Options struct {
 	Providers Providers
 	// Versions of TargetGroups.
 	Versions *kube.Versions
-	Events   Recorder
+	Events   kube.Recorder[*clusterv1.LoadBalancer]
 	Now      func() time.Time
 }
 

@@ -31,13 +31,8 @@ type Options struct {
 	// Wake reconciles a LoadBalancer.
 	Wake func(ipam.Ref)
 	// Events tells people about Addresses.
-	Events Recorder
+	Events kube.Recorder[*v1alpha1.Address]
 	Now    func() time.Time
-}
-
-// Recorder writes one event about an Address.
-type Recorder interface {
-	Event(a *v1alpha1.Address, kind, reason, message string)
 }
 
 // Reconciler reconciles Addresses.

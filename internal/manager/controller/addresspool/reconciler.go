@@ -27,18 +27,13 @@ import (
 // Pause is the least time between two writes of one pool's sums.
 const Pause = time.Second
 
-// Recorder writes one event about an AddressPool.
-type Recorder interface {
-	Event(p *v1alpha1.AddressPool, kind, reason, message string)
-}
-
 // Reconciler reconciles AddressPools.
 type Reconciler struct {
 	Client client.Client
 	Keeper *allocator.Keeper
 	Fleet  *proxytracker.Fleet
 	Queue  *kube.Queue
-	Events Recorder
+	Events kube.Recorder[*v1alpha1.AddressPool]
 
 	mu    sync.Mutex
 	known map[string]*v1alpha1.AddressPool

@@ -48,15 +48,10 @@ type Options struct {
 	Versions *kube.Versions
 	Metrics  *Metrics
 	// Events tells people about transitions of LoadBalancers that no agent made.
-	Events Recorder
+	Events kube.Recorder[*clusterv1.LoadBalancer]
 	// Addresses wakes the controller of Addresses.
 	Addresses *kube.Queue
 	Now       func() time.Time
-}
-
-// Recorder writes one event about a LoadBalancer.
-type Recorder interface {
-	Event(lb *clusterv1.LoadBalancer, kind, reason, message string)
 }
 
 // Reconciler reconciles one LoadBalancer at a time, many at once.
@@ -68,9 +63,9 @@ type Reconciler struct {
 	// joining are those that stay Programmed, and await a live proxy whose host they don't show.
 	joining *pending
 	// way is the grants': in a burst, statuses of what is granted are written behind them.
-	way *throttle.Way[ipam.Ref]
+	way *throttle.Deferrer[ipam.Ref]
 	// turns are taken by changes of a namespace's LoadBalancers.
-	turns *kube.Turns[ipam.Ref]
+	turns *throttle.FairQueue[ipam.Ref]
 }
 
 // New returns a reconciler that hears of changes in the fleet.
@@ -79,10 +74,10 @@ func New(o Options) *Reconciler {
 		o.Services = service.New(service.Options{})
 	}
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}, pending: newPending(), joining: newPending()}
-	r.way = throttle.New(
+	r.way = throttle.NewDeferrer(
 		func(ref ipam.Ref) string { return ref.Namespace },
 		r.Wake)
-	r.turns = kube.NewTurns(r.Wake)
+	r.turns = throttle.NewFairQueue(r.Wake)
 	o.Fleet.Subscribe(r.fleetChanged)
 	return r
 }
@@ -125,7 +120,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	over := r.turns.Take(ref.Namespace, ref, contentOf(l))
 	if over == nil {
-		return reconcile.Result{RequeueAfter: kube.TurnsAgain}, nil // or woken before
+		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // or woken before
 	}
 	defer over()
 	in, err := r.inputs(ctx, l)

@@ -8,7 +8,7 @@ import (
 )
 
 // A LoadBalancer's change costs a write of the ledger, statuses, and what proxies write. So the changes of one namespace are
-// followed in turns (kit.Turns): no tenant that goes on changing what is served keeps the hub from the others. What is made,
+// followed in turns (throttle.FairQueue): no tenant that goes on changing what is served keeps the hub from the others. What is made,
 // released or proven waits for no turn.
 
 // contentOf tells what is wanted of a LoadBalancer from what was wanted before.

@@ -49,12 +49,7 @@ type Options struct {
 	// PoolsServedBy names the AddressPools of which a pool of proxies serves addresses as the ledger says.
 	PoolsServedBy func(proxyPool string) []string
 	// Events tells people about Proxies.
-	Events Recorder
-}
-
-// Recorder writes one event about a Proxy.
-type Recorder interface {
-	Event(p *v1alpha1.Proxy, kind, reason, message string)
+	Events kube.Recorder[*v1alpha1.Proxy]
 }
 
 // Reconciler reconciles Proxies that have a Machine.

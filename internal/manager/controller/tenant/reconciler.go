@@ -13,6 +13,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/throttle"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -50,7 +51,7 @@ type Reconciler struct {
 	Options
 	Queue *kube.Queue
 	// pace of the writes of usage alone: in a burst they would be as many as those of what is granted.
-	pace *kube.Pace
+	pace *throttle.WriteLimiter
 
 	mu     sync.Mutex
 	agents map[string]sightings // by the Tenant's name
@@ -70,7 +71,7 @@ type sighting struct {
 
 // New returns a reconciler.
 func New(o Options) *Reconciler {
-	return &Reconciler{Options: o, Queue: &kube.Queue{}, pace: &kube.Pace{From: Pause, UpTo: pauseMost}, agents: map[string]sightings{}}
+	return &Reconciler{Options: o, Queue: &kube.Queue{}, pace: &throttle.WriteLimiter{From: Pause, UpTo: pauseMost}, agents: map[string]sightings{}}
 }
 
 // NamespaceChanged writes the usage of a namespace's Tenant soon.

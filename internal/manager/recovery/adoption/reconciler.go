@@ -31,12 +31,7 @@ type Options struct {
 	Keeper *allocator.Keeper
 	Fleet  *proxytracker.Fleet
 	// Events tells people about Proxies.
-	Events Recorder
-}
-
-// Recorder writes one event about a Proxy.
-type Recorder interface {
-	Event(p *v1alpha1.Proxy, kind, reason, message string)
+	Events kube.Recorder[*v1alpha1.Proxy]
 }
 
 // Reconciler adopts all that there is at once: its queue has one key.

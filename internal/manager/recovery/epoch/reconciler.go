@@ -37,13 +37,8 @@ type Options struct {
 	Client client.Client
 	Fleet  *proxytracker.Fleet
 	// Events tells people about Tenants.
-	Events Recorder
+	Events kube.Recorder[*v1alpha1.Tenant]
 	Now    func() time.Time
-}
-
-// Recorder writes one event about a Tenant.
-type Recorder interface {
-	Event(t *v1alpha1.Tenant, kind, reason, message string)
 }
 
 // Reconciler reconciles the epochs of Tenants.

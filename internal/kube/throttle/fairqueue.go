@@ -1,4 +1,4 @@
-package kube
+package throttle
 
 import (
 	"maps"
@@ -11,14 +11,14 @@ const (
 	// turnsRest is for how many times the length of a turn its lane rests after it, turnsRestMost how long at most.
 	turnsRest     = 3
 	turnsRestMost = 2 * time.Second
-	// TurnsAgain is after how long a key asks for its turn again, if it isn't woken before.
-	TurnsAgain = 2 * time.Second
+	// RequeueAfter is after how long a key asks for its turn again, if it isn't woken before.
+	RequeueAfter = 2 * time.Second
 )
 
-// Turns has what goes on changing be followed a change at a time in each lane, such as a tenant, with a rest after each that is
+// FairQueue has what goes on changing be followed a change at a time in each lane, such as a tenant, with a rest after each that is
 // longer where that took long: whoever changes much waits for himself, and takes a part of one server's time at most, however slow
 // that is. Several changes of a key that waits are followed as one. It is safe for concurrent use.
-type Turns[K comparable] struct {
+type FairQueue[K comparable] struct {
 	wake func(K)
 
 	mu       sync.Mutex
@@ -33,14 +33,14 @@ type lane[K comparable] struct {
 	waiting []K       // in their order
 }
 
-// NewTurns returns Turns in which every key is new. wake is told of keys that may ask again.
-func NewTurns[K comparable](wake func(K)) *Turns[K] {
-	return &Turns[K]{wake: wake, followed: map[K]string{}, lanes: map[string]*lane[K]{}}
+// NewFairQueue returns FairQueue in which every key is new. wake is told of keys that may ask again.
+func NewFairQueue[K comparable](wake func(K)) *FairQueue[K] {
+	return &FairQueue[K]{wake: wake, followed: map[K]string{}, lanes: map[string]*lane[K]{}}
 }
 
 // Take takes a key's turn to follow its content; nil: it is another's, and the key is woken. over is to be called when all that
 // follows was done. What was followed already needs no turn, nor does a key that is new.
-func (t *Turns[K]) Take(name string, key K, content string) (over func()) {
+func (t *FairQueue[K]) Take(name string, key K, content string) (over func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was, known := t.followed[key]
@@ -57,7 +57,7 @@ func (t *Turns[K]) Take(name string, key K, content string) (over func()) {
 		t.lanes[name] = l
 	}
 	first := len(l.waiting) == 0 || l.waiting[0] == key
-	if l.taken || now.Before(l.free) || !first && now.Before(l.free.Add(TurnsAgain)) {
+	if l.taken || now.Before(l.free) || !first && now.Before(l.free.Add(RequeueAfter)) {
 		if !slices.Contains(l.waiting, key) {
 			l.waiting = append(l.waiting, key)
 		}
@@ -69,7 +69,7 @@ func (t *Turns[K]) Take(name string, key K, content string) (over func()) {
 }
 
 // over ends a turn that began then.
-func (t *Turns[K]) over(l *lane[K], began time.Time) {
+func (t *FairQueue[K]) over(l *lane[K], began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
@@ -79,7 +79,7 @@ func (t *Turns[K]) over(l *lane[K], began time.Time) {
 }
 
 // rested wakes who is next.
-func (t *Turns[K]) rested(l *lane[K]) {
+func (t *FairQueue[K]) rested(l *lane[K]) {
 	t.mu.Lock()
 	if l.taken || len(l.waiting) == 0 || time.Now().Before(l.free) {
 		t.mu.Unlock()
@@ -91,14 +91,14 @@ func (t *Turns[K]) rested(l *lane[K]) {
 }
 
 // Followed notes that a key's content needs no turn: it was made here of the one before.
-func (t *Turns[K]) Followed(key K, content string) {
+func (t *FairQueue[K]) Followed(key K, content string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.followed[key] = content
 }
 
 // Forget drops a key that is gone.
-func (t *Turns[K]) Forget(name string, key K) {
+func (t *FairQueue[K]) Forget(name string, key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.followed, key)
@@ -106,7 +106,7 @@ func (t *Turns[K]) Forget(name string, key K) {
 }
 
 // leave takes a key out of a lane, which may be nil, and has the next one woken; t.mu is held.
-func (t *Turns[K]) leave(l *lane[K], key K) {
+func (t *FairQueue[K]) leave(l *lane[K], key K) {
 	if l == nil {
 		return
 	}

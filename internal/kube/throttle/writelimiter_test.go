@@ -1,4 +1,4 @@
-package kube
+package throttle
 
 import (
 	"testing"
@@ -6,8 +6,8 @@ import (
 )
 
 // What goes on changing is written ever more rarely; what was left alone is written at once.
-func TestPace(t *testing.T) {
-	p := &Pace{From: time.Second, UpTo: 15 * time.Second}
+func TestWriteLimiter(t *testing.T) {
+	p := &WriteLimiter{From: time.Second, UpTo: 15 * time.Second}
 	now := time.Unix(0, 0)
 	var writes []time.Duration
 	began := now

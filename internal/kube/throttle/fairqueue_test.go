@@ -1,4 +1,4 @@
-package kube
+package throttle
 
 import (
 	"fmt"
@@ -10,13 +10,13 @@ import (
 
 // changer changes its key all the time, and does as it is told.
 type changer struct {
-	turns *Turns[string]
+	turns *FairQueue[string]
 	woken []string
 }
 
 func newChanger() *changer {
 	c := &changer{}
-	c.turns = NewTurns(func(key string) { c.woken = append(c.woken, key) })
+	c.turns = NewFairQueue(func(key string) { c.woken = append(c.woken, key) })
 	return c
 }
 
@@ -85,7 +85,7 @@ func TestALaneGoesOnWithoutWhoIsNext(t *testing.T) {
 		for _, key := range []string{"b", "c", "d"} {
 			c.takes("loud", key, "changed", 0)
 		}
-		time.Sleep(TurnsAgain + time.Second)
+		time.Sleep(RequeueAfter + time.Second)
 		if !c.takes("loud", "c", "changed", time.Millisecond) {
 			t.Error("b never came, and c still waits")
 		}

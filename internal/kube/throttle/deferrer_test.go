@@ -11,9 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/kube/throttle"
 )
 
-// world is a Way and whom it woke, and when after the start.
+// world is a Deferrer and whom it woke, and when after the start.
 type world struct {
-	*throttle.Way[string]
+	*throttle.Deferrer[string]
 	began time.Time
 	mu    sync.Mutex
 	woken map[string]time.Duration
@@ -21,7 +21,7 @@ type world struct {
 
 func newWorld() *world {
 	w := &world{began: time.Now(), woken: map[string]time.Duration{}}
-	w.Way = throttle.New(func(k string) string {
+	w.Deferrer = throttle.NewDeferrer(func(k string) string {
 		lane, _, _ := strings.Cut(k, "/")
 		return lane
 	}, func(k string) {

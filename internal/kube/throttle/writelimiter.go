@@ -1,13 +1,13 @@
-package kube
+package throttle
 
 import (
 	"sync"
 	"time"
 )
 
-// Pace bounds how often what is only for people to read is written, by key: a sum that goes on changing is written after
+// WriteLimiter bounds how often what is only for people to read is written, by key: a sum that goes on changing is written after
 // pauses that double from From to UpTo, one that was left alone for a while after From again. It is safe for concurrent use.
-type Pace struct {
+type WriteLimiter struct {
 	From, UpTo time.Duration
 
 	mu sync.Mutex
@@ -20,7 +20,7 @@ type pace struct {
 }
 
 // Rest is how long a key is left as it is; 0 or less: it may be written now.
-func (p *Pace) Rest(key string, now time.Time) time.Duration {
+func (p *WriteLimiter) Rest(key string, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	k := p.of[key]
@@ -28,7 +28,7 @@ func (p *Pace) Rest(key string, now time.Time) time.Duration {
 }
 
 // Wrote notes a write.
-func (p *Pace) Wrote(key string, now time.Time) {
+func (p *WriteLimiter) Wrote(key string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	k := p.of[key]
@@ -45,7 +45,7 @@ func (p *Pace) Wrote(key string, now time.Time) {
 }
 
 // Forget drops a key that is gone.
-func (p *Pace) Forget(key string) {
+func (p *WriteLimiter) Forget(key string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.of, key)

@@ -16,9 +16,9 @@ const (
 	look = 100 * time.Millisecond
 )
 
-// Way is where urgent writes go first. Keys of one lane, such as a tenant, yield to the urgent writes of that lane
+// Deferrer is where urgent writes go first. Keys of one lane, such as a tenant, yield to the urgent writes of that lane
 // only: nobody waits for others' bursts. It is safe for concurrent use.
-type Way[K comparable] struct {
+type Deferrer[K comparable] struct {
 	lane func(K) string
 	wake func(K)
 
@@ -40,14 +40,14 @@ type hold struct {
 	woken bool
 }
 
-// New returns a Way. lane says to whose burst a key belongs; wake is told once of each key that yielded, when it need
+// NewDeferrer returns a Deferrer. lane says to whose burst a key belongs; wake is told once of each key that yielded, when it need
 // not any more.
-func New[K comparable](lane func(K) string, wake func(K)) *Way[K] {
-	return &Way[K]{lane: lane, wake: wake, lanes: map[string]*recent{}, held: map[K]hold{}}
+func NewDeferrer[K comparable](lane func(K) string, wake func(K)) *Deferrer[K] {
+	return &Deferrer[K]{lane: lane, wake: wake, lanes: map[string]*recent{}, held: map[K]hold{}}
 }
 
 // Urgent notes a write for k that traffic waits for.
-func (w *Way[K]) Urgent(k K) {
+func (w *Deferrer[K]) Urgent(k K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now, lane := time.Now(), w.lane(k)
@@ -64,7 +64,7 @@ func (w *Way[K]) Urgent(k K) {
 func (r *recent) newest() time.Time { return r.at[(r.oldest+many-1)%many] }
 
 // Yields says that what is to be written for k, and is not urgent, should not be written now. k is woken later.
-func (w *Way[K]) Yields(k K) bool {
+func (w *Deferrer[K]) Yields(k K) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
@@ -80,13 +80,13 @@ func (w *Way[K]) Yields(k K) bool {
 }
 
 // burst says whether there is one in k's lane; w.mu is held.
-func (w *Way[K]) burst(k K, now time.Time) bool {
+func (w *Deferrer[K]) burst(k K, now time.Time) bool {
 	r := w.lanes[w.lane(k)]
 	return r != nil && now.Sub(r.at[r.oldest]) < window
 }
 
 // arm has held looked at soon; w.mu is held.
-func (w *Way[K]) arm() {
+func (w *Deferrer[K]) arm() {
 	if !w.armed {
 		w.armed = true
 		time.AfterFunc(look, w.look)
@@ -94,7 +94,7 @@ func (w *Way[K]) arm() {
 }
 
 // look wakes who need not yield any more.
-func (w *Way[K]) look() {
+func (w *Deferrer[K]) look() {
 	var woken []K
 	w.mu.Lock()
 	now := time.Now()
