@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -40,10 +41,11 @@ func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (se
 	if err := r.client.List(ctx, all, client.InNamespace(l.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return selection{}, fmt.Errorf("listing TargetGroups: %w", err)
 	}
-	tenant, err := r.tenant(ctx, l.Namespace)
-	if err != nil {
-		return selection{}, err
+	tenants := &v1alpha1.TenantList{}
+	if err := r.client.List(ctx, tenants, client.UnsafeDisableDeepCopy); err != nil {
+		return selection{}, fmt.Errorf("listing Tenants: %w", err)
 	}
+	tenant := policy.TenantOf(l.Namespace, policy.Items(tenants.Items))
 	var out selection
 	if out.drainFor, err = r.drainFor(ctx, l); err != nil {
 		return selection{}, err
@@ -159,23 +161,4 @@ func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer,
 		l.Spec.Role = clusterv1.RoleControlPlane
 	}
 	return translate.HealthCheckElsewhere(l, class.HealthCheck), nil
-}
-
-// tenant that a namespace belongs to, nil if it is of none; of several the oldest.
-func (r *reconciler) tenant(ctx context.Context, namespace string) (*v1alpha1.Tenant, error) {
-	all := &v1alpha1.TenantList{}
-	if err := r.client.List(ctx, all, client.UnsafeDisableDeepCopy); err != nil {
-		return nil, fmt.Errorf("listing Tenants: %w", err)
-	}
-	var found *v1alpha1.Tenant
-	for i := range all.Items {
-		t := &all.Items[i]
-		if t.NamespaceName() != namespace {
-			continue
-		}
-		if found == nil || t.CreationTimestamp.Before(&found.CreationTimestamp) {
-			found = t
-		}
-	}
-	return found, nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -85,27 +86,14 @@ func (d *defaults) class() string {
 	}
 	ctx := context.Background() // reads memory
 	t := &v1alpha1.Tenant{}
-	if d.hub.Get(ctx, types.NamespacedName{Name: d.tenant}, t) == nil && t.Spec.DefaultClass != "" {
-		return t.Spec.DefaultClass
+	if d.hub.Get(ctx, types.NamespacedName{Name: d.tenant}, t) != nil {
+		t = nil
 	}
 	list := &v1alpha1.LoadBalancerClassList{}
-	if d.hub.List(ctx, list) != nil {
+	if d.hub.List(ctx, list, client.UnsafeDisableDeepCopy) != nil {
 		return ""
 	}
-	var oldest *v1alpha1.LoadBalancerClass
-	for i := range list.Items {
-		c := &list.Items[i]
-		if c.Annotations[v1alpha1.AnnotationDefaultClass] != "true" {
-			continue
-		}
-		if oldest == nil || c.CreationTimestamp.Before(&oldest.CreationTimestamp) || c.CreationTimestamp.Equal(&oldest.CreationTimestamp) && c.Name < oldest.Name {
-			oldest = c
-		}
-	}
-	if oldest == nil {
-		return ""
-	}
-	return oldest.Name
+	return policy.DefaultClass(t, policy.Items(list.Items))
 }
 
 // proxied says whether proxies serve a class. It is known once the hub has shown the class.

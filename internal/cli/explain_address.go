@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/policy"
 )
 
 // ParseAddress reads an IP address as people write it, or the name of an Address.
@@ -175,9 +176,7 @@ func poolRung(o *Objects, a netip.Addr) Rung {
 		r.Message, r.Fix = "no AddressPool has it", "Add it to an AddressPool's spec.ranges, if it should be given out."
 		return r
 	}
-	p := slices.MinFunc(pools, func(a, b *v1alpha1.AddressPool) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
-	})
+	p := slices.MinFunc(pools, policy.CompareAge[*v1alpha1.AddressPool])
 	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("%s: %d free, %d granted, %d being released", p.Name, p.Status.Free, p.Status.Granted, p.Status.Releasing)
 	if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
 		// What is granted is served all the same.

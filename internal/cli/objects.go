@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -55,12 +55,7 @@ func (o *Objects) MayNot(resources ...string) bool { return slices.ContainsFunc(
 
 // tenantOf is the Tenant that a namespace of the hub belongs to; nil: the hub operator's.
 func (o *Objects) tenantOf(namespace string) *v1alpha1.Tenant {
-	for _, t := range o.Tenants {
-		if t.NamespaceName() == namespace {
-			return t
-		}
-	}
-	return nil
+	return policy.TenantOf(namespace, slices.Values(o.Tenants))
 }
 
 // admission is what its Tenant's quota leaves out of a namespace, as far as its TargetGroups were read.
@@ -72,25 +67,15 @@ func (o *Objects) admission(namespace string) translate.Admission {
 // classOf is the class that a LoadBalancer names, else its Tenant's default, else the hub's; with its name where it doesn't exist.
 func (o *Objects) classOf(l *clusterv1.LoadBalancer) (string, *v1alpha1.LoadBalancerClass) {
 	name := l.Spec.ClassName
-	if t := o.tenantOf(l.Namespace); name == "" && t != nil {
-		name = t.Spec.DefaultClass
+	if name == "" {
+		name = policy.DefaultClass(o.tenantOf(l.Namespace), slices.Values(o.Classes))
 	}
-	var marked []*v1alpha1.LoadBalancerClass
 	for _, c := range o.Classes {
 		if c.Name == name {
 			return name, c
 		}
-		if c.Annotations[v1alpha1.AnnotationDefaultClass] == "true" {
-			marked = append(marked, c)
-		}
 	}
-	if name != "" || len(marked) == 0 {
-		return name, nil
-	}
-	oldest := slices.MinFunc(marked, func(a, b *v1alpha1.LoadBalancerClass) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
-	})
-	return oldest.Name, oldest
+	return name, nil
 }
 
 func (o *Objects) lease(namespace, name string) *coordinationv1.Lease {

@@ -1,15 +1,14 @@
 package kube
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/policy"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -65,13 +64,7 @@ func TenantOf(ctx context.Context, c client.Reader, namespace string) (*v1alpha1
 	if err := c.List(ctx, list, client.MatchingFields{TenantByNamespace: namespace}, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing tenants of namespace %s: %w", namespace, err)
 	}
-	if len(list.Items) == 0 {
-		return nil, nil
-	}
-	oldest := slices.MinFunc(list.Items, func(a, b v1alpha1.Tenant) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
-	})
-	return oldest.DeepCopy(), nil
+	return policy.TenantOf(namespace, policy.Items(list.Items)).DeepCopy(), nil
 }
 
 // Handler turns two functions into an informer's handler.

@@ -5,6 +5,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 )
 
 // objects are those of each resource.
@@ -175,7 +176,9 @@ func (o *objects) tenants() map[string]*v1alpha1.Tenant {
 	out := make(map[string]*v1alpha1.Tenant, len(o[Tenants]))
 	for _, x := range o[Tenants] {
 		t := x.(*v1alpha1.Tenant)
-		out[t.NamespaceName()] = t
+		if other := out[t.NamespaceName()]; other == nil || policy.CompareAge(t, other) < 0 {
+			out[t.NamespaceName()] = t
+		}
 	}
 	return out
 }

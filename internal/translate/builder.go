@@ -1,16 +1,15 @@
 package translate
 
 import (
-	"cmp"
 	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -99,7 +98,7 @@ func (b *Builder) namespace(name string, gone bool) *namespace {
 	n := b.namespaces[name]
 	if n == nil && !gone {
 		n = newNamespace(name)
-		n.tenant = b.tenantOf(name)
+		n.tenant = policy.TenantOf(name, maps.Values(b.tenants))
 		b.namespaces[name] = n
 	}
 	return n
@@ -140,7 +139,7 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 		if n == nil {
 			continue
 		}
-		now := b.tenantOf(n.name)
+		now := policy.TenantOf(n.name, maps.Values(b.tenants))
 		if now == nil && n.tenant == nil || now != nil && n.tenant != nil && reflect.DeepEqual(now.Spec, n.tenant.Spec) {
 			n.tenant = now
 			continue
@@ -148,21 +147,6 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 		n.setTenant(now, b.names)
 		b.dirty[n.name] = n
 	}
-}
-
-// tenantOf is the Tenant of a namespace: of several that name it the oldest, then the first by name.
-func (b *Builder) tenantOf(namespace string) *v1alpha1.Tenant {
-	var best *v1alpha1.Tenant
-	for _, t := range b.tenants {
-		if t.NamespaceName() == namespace && (best == nil || compareTenants(t, best) < 0) {
-			best = t
-		}
-	}
-	return best
-}
-
-func compareTenants(a, b *v1alpha1.Tenant) int {
-	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), strings.Compare(a.Name, b.Name))
 }
 
 // servedAlike says that nothing which is built from differs.

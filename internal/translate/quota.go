@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 )
 
 // Admission says which targets of one namespace are left out, for its Tenant may not have so many. The zero value leaves out none.
@@ -32,9 +33,7 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	if all <= a.bound {
 		return a
 	}
-	groups = slices.SortedFunc(slices.Values(groups), func(a, b *v1alpha1.TargetGroup) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), strings.Compare(a.Name, b.Name))
-	})
+	groups = slices.SortedFunc(slices.Values(groups), policy.CompareAge[*v1alpha1.TargetGroup])
 	within, later := map[string]bool{}, []string{}
 	for _, g := range groups {
 		listed := listedIn(g)

@@ -1,7 +1,6 @@
 package loadbalancer
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -53,12 +53,14 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*in
 		return in, nil
 	}
 	name := l.Spec.ClassName
-	if name == "" && in.tenant != nil {
-		name = in.tenant.Spec.DefaultClass
-	}
 	if name == "" {
-		in.class, err = r.defaultClass(ctx)
-		return in, err
+		classes := &v1alpha1.LoadBalancerClassList{}
+		if err := r.Client.List(ctx, classes, client.UnsafeDisableDeepCopy); err != nil {
+			return nil, fmt.Errorf("listing classes: %w", err)
+		}
+		if name = policy.DefaultClass(in.tenant, policy.Items(classes.Items)); name == "" {
+			return in, nil
+		}
 	}
 	class := &v1alpha1.LoadBalancerClass{}
 	switch err := r.Client.Get(ctx, types.NamespacedName{Name: name}, class); {
@@ -68,24 +70,6 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*in
 		return nil, fmt.Errorf("reading class %s: %w", name, err)
 	}
 	return in, nil
-}
-
-// defaultClass is the class that is marked; of several the oldest.
-func (r *Reconciler) defaultClass(ctx context.Context) (*v1alpha1.LoadBalancerClass, error) {
-	list := &v1alpha1.LoadBalancerClassList{}
-	if err := r.Client.List(ctx, list); err != nil {
-		return nil, fmt.Errorf("listing classes: %w", err)
-	}
-	marked := slices.DeleteFunc(list.Items, func(c v1alpha1.LoadBalancerClass) bool {
-		return c.Annotations[v1alpha1.AnnotationDefaultClass] != "true"
-	})
-	if len(marked) == 0 {
-		return nil, nil
-	}
-	oldest := slices.MinFunc(marked, func(a, b v1alpha1.LoadBalancerClass) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
-	})
-	return &oldest, nil
 }
 
 // needs is what the LoadBalancer asks of the ledger. As many LoadBalancers of its namespace as services have something else,

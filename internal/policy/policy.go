@@ -1,0 +1,61 @@
+// Package policy decides which Tenant owns a namespace and which class a LoadBalancer gets by
+// default. All components must agree on both, so the results never depend on the order of the input.
+package policy
+
+import (
+	"cmp"
+	"iter"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// CompareAge orders objects from oldest to newest. Creation timestamps have a resolution of one
+// second, so the name breaks ties.
+func CompareAge[T metav1.Object](a, b T) int {
+	return cmp.Or(a.GetCreationTimestamp().Compare(b.GetCreationTimestamp().Time), cmp.Compare(a.GetName(), b.GetName()))
+}
+
+// TenantOf returns the Tenant that owns a hub namespace, or nil if there is none. If several
+// Tenants claim the namespace, the oldest owns it.
+func TenantOf(namespace string, tenants iter.Seq[*v1alpha1.Tenant]) *v1alpha1.Tenant {
+	return oldest(tenants, func(t *v1alpha1.Tenant) bool { return t.NamespaceName() == namespace })
+}
+
+// DefaultClass returns the class name for a LoadBalancer without spec.className: the Tenant's
+// default class, even if it does not exist, or else the oldest class that is annotated as the
+// default. It returns "" if there is neither. The tenant may be nil.
+func DefaultClass(tenant *v1alpha1.Tenant, classes iter.Seq[*v1alpha1.LoadBalancerClass]) string {
+	if tenant != nil && tenant.Spec.DefaultClass != "" {
+		return tenant.Spec.DefaultClass
+	}
+	class := oldest(classes, func(c *v1alpha1.LoadBalancerClass) bool {
+		return c.Annotations[v1alpha1.AnnotationDefaultClass] == "true"
+	})
+	if class == nil {
+		return ""
+	}
+	return class.Name
+}
+
+// Items iterates over pointers to the items of an API list.
+func Items[T any](items []T) iter.Seq[*T] {
+	return func(yield func(*T) bool) {
+		for i := range items {
+			if !yield(&items[i]) {
+				return
+			}
+		}
+	}
+}
+
+func oldest[T metav1.Object](objects iter.Seq[T], matches func(T) bool) T {
+	var result T
+	found := false
+	for o := range objects {
+		if matches(o) && (!found || CompareAge(o, result) < 0) {
+			result, found = o, true
+		}
+	}
+	return result
+}
