@@ -3,7 +3,6 @@ package proxy
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -134,11 +133,8 @@ func servedAlike(a, b Object) bool {
 // quotaOf is what a TargetGroup's status says that matters here: who is within the Tenant's quota, and whether that was judged.
 func quotaOf(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
 	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, BeyondQuota: g.Status.BeyondQuota}
-	if len(s.WithinQuota) > 0 || s.BeyondQuota > 0 || g.Status.Members == "" {
-		return s
-	}
-	if s.Members = "1/1"; strings.HasSuffix(g.Status.Members, "/0") { // how many are well matters to nobody here
-		s.Members = "0/0"
+	if len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
+		s.TargetCount = min(g.Status.TargetCount, 1) // translate.Admit only checks for zero.
 	}
 	return s
 }
@@ -151,7 +147,7 @@ func quotaAlike(a, b Object) bool {
 		return true
 	}
 	was, is := quotaOf(x), quotaOf(y)
-	return was.Members == is.Members && was.BeyondQuota == is.BeyondQuota && slices.Equal(was.WithinQuota, is.WithinQuota)
+	return was.TargetCount == is.TargetCount && was.BeyondQuota == is.BeyondQuota && slices.Equal(was.WithinQuota, is.WithinQuota)
 }
 
 // epochsOf is what a Tenant's status says that matters here.

@@ -17,17 +17,15 @@ func TestWhatTheQuotaLeavesInIsKept(t *testing.T) {
 	}
 	well := []metav1.Condition{{Type: v1alpha1.ConditionHealthy}}
 	for name, c := range map[string]struct{ is, kept, later status }{
-		"nobody looked":          {status{}, status{}, status{Members: "2/2", WithinQuota: []string{"a"}}},
-		"judged":                 {status{Members: "1/2", WithinQuota: []string{"a"}, Conditions: well}, status{WithinQuota: []string{"a"}}, status{Members: "1/2", WithinQuota: []string{"a", "b"}}},
-		"none is left in":        {status{Members: "0/2", BeyondQuota: 2}, status{BeyondQuota: 2}, status{Members: "0/2", BeyondQuota: 1}},
-		"seen by who lists none": {status{Members: "1/2", Conditions: well}, status{Members: "1/1"}, status{Members: "0/0"}},
-		"seen empty":             {status{Members: "0/0"}, status{Members: "0/0"}, status{Members: "1/2"}},
+		"nobody looked":          {status{}, status{}, status{TargetCount: 2, WithinQuota: []string{"a"}}},
+		"judged":                 {status{TargetCount: 2, WithinQuota: []string{"a"}, Conditions: well}, status{WithinQuota: []string{"a"}}, status{TargetCount: 2, WithinQuota: []string{"a", "b"}}},
+		"none is left in":        {status{TargetCount: 2, BeyondQuota: 2}, status{BeyondQuota: 2}, status{TargetCount: 2, BeyondQuota: 1}},
+		"seen by who lists none": {status{TargetCount: 2, Conditions: well}, status{TargetCount: 1}, status{TargetCount: 0}},
+		"seen empty":             {status{}, status{}, status{TargetCount: 2}},
 	} {
 		g := group(c.is)
 		well := group(*c.is.DeepCopy())
-		if well.Status.Members != "" && well.Status.Members != "0/0" {
-			well.Status.Members = "2/2"
-		}
+		well.Status.Members = "2/2"
 		if !servedAlike(g, well) || servedAlike(g, group(c.later)) {
 			t.Errorf("%s: how many are well is news, or who is left in is none", name)
 		}

@@ -127,7 +127,7 @@ func drawTargetGroup(t *rapid.T) *v1alpha1.TargetGroup {
 			g.Status.WithinQuota = append(g.Status.WithinQuota, key)
 		}
 	}
-	g.Status.Members = rapid.SampledFrom([]string{"", "", "0/0", "1/2"}).Draw(t, "members")
+	g.Status.TargetCount = rapid.SampledFrom([]int32{0, 0, 0, 2}).Draw(t, "targetCount")
 	g.Status.BeyondQuota = rapid.SampledFrom([]int32{0, 0, 1}).Draw(t, "beyond")
 	g.CreationTimestamp = metav1.Unix(rapid.Int64Range(1, 2).Draw(t, "group created"), 0)
 	return g

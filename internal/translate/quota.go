@@ -68,7 +68,7 @@ func listedIn(g *v1alpha1.TargetGroup) map[string]bool {
 	for _, key := range s.WithinQuota {
 		listed[key] = true
 	}
-	if saw := s.Members != "" && !strings.HasSuffix(s.Members, "/0"); saw && len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
+	if s.TargetCount > 0 && len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
 		for i := range g.Spec.Targets {
 			listed[countsAs(&g.Spec.Targets[i])] = true
 		}

@@ -33,8 +33,8 @@ func groupOf(name string, age int64, listed string, targets ...string) *v1alpha1
 }
 
 // seen is a group of which a manager has said so many members.
-func seen(members string, g *v1alpha1.TargetGroup) *v1alpha1.TargetGroup {
-	g.Status.Members = members
+func seen(targets int32, g *v1alpha1.TargetGroup) *v1alpha1.TargetGroup {
+	g.Status.TargetCount = targets
 	return g
 }
 
@@ -64,8 +64,8 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 		{"and one has gone", groups{groupOf("x", 1, "n1 n2 n3", "n2", "n3", "n4")}, 1, "n2 n3", 1},
 		{"there is room again", groups{groupOf("x", 1, "n1 n2", "n2", "n3")}, 2, "n2 n3", 0},
 		{"of two that come, one", groups{groupOf("x", 1, "n1 n2", "n2", "n4", "n3")}, 2, "n2 n4", 1},
-		{"seen by a manager that lists nothing", groups{seen("2/2", groupOf("x", 1, "", "n1", "n2")), groupOf("y", 2, "", "n3")}, 1, "n1 n2", 1},
-		{"seen empty", groups{seen("0/0", groupOf("x", 1, "", "n1", "n2"))}, 1, "n1", 1},
+		{"seen by a manager that lists nothing", groups{seen(2, groupOf("x", 1, "", "n1", "n2")), groupOf("y", 2, "", "n3")}, 1, "n1 n2", 1},
+		{"seen empty", groups{seen(0, groupOf("x", 1, "", "n1", "n2"))}, 1, "n1", 1},
 		{"one node of several Services is one", groups{groupOf("x", 1, "", "n1", "n2"), groupOf("y", 2, "", "n2", "n1"), groupOf("z", 3, "", "n1")}, 2, "n1 n2", 0},
 		{"one UID is no way to have many", groups{groupOf("x", 1, "n1", "n1"), groupOf("y", 2, "", "n1/10.0.0.7"), groupOf("z", 3, "", "n1/10.0.0.8")}, 1, "n1", 2},
 	} {

@@ -42,7 +42,7 @@ func TestAStatusWriteIsNoChange(t *testing.T) {
 	again.Annotations = map[string]string{"x": "y"}
 	b.Set(again)
 	g := objects[2].(*v1alpha1.TargetGroup).DeepCopy()
-	g.Status.Members = "1/1"
+	g.Status.TargetCount = 1
 	b.Set(g)
 	if b.Program() != p {
 		t.Error("another Program")

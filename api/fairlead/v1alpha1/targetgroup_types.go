@@ -100,6 +100,9 @@ type TargetGroupStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	Members string `json:"members,omitempty"`
+	// targetCount is the number of targets in the spec when the manager last updated this status.
+	// +optional
+	TargetCount int32 `json:"targetCount,omitempty"`
 	// Targets that the Tenant's quota.targets leaves in, as UID/addresses. When there come to be more than it allows, these are served on.
 	// Only in a Tenant's namespace.
 	// +optional

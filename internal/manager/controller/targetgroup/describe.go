@@ -87,7 +87,8 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 	if f.tenant != nil {
 		s.WithinQuota = f.admission.Within(f.group)
 	}
-	s.Members = fmt.Sprintf("%d/%d", active, len(f.group.Spec.Targets))
+	s.TargetCount = int32(len(f.group.Spec.Targets))
+	s.Members = fmt.Sprintf("%d/%d", active, s.TargetCount)
 	byPort := f.group.CheckedByPort()
 	switch {
 	case len(sick) > 0:

@@ -7,6 +7,7 @@ spec:
 status:
   targets: [{name: node, uid: u, state: draining, message: m, openConnections: 4, since: "2026-01-02T03:04:05Z"}]
   members: 0/1
+  targetCount: 1
   withinQuota: ["u/10.1.0.4"]
   beyondQuota: 1
   conditions: [{type: Healthy, status: "True", reason: AsExpected, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
