@@ -229,7 +229,7 @@ func releasesRung(o *Objects, v *ack.Proxy) Rung {
 		return Rung{Name: "releases", State: Skipped, Message: "Addresses are not visible to you"}
 	}
 	for _, a := range o.Addresses {
-		if a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == v.Pool && !v.Out && !gone(v, a) {
+		if a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == v.Pool && len(releaseBlockers(o, a, v)) > 0 {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: a.Spec.Address + " of " + holderNames(a), Since: a.Spec.ReleasingSince})
 		}
 	}

@@ -2,14 +2,13 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"net/netip"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/kube"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -33,38 +32,17 @@ func views(o *Objects, pool string) []*ack.Proxy {
 func view(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 	lease := o.lease(v1alpha1.SystemNamespace, p.Name)
 	ago, ok := o.renewed(lease)
-	v := &ack.Proxy{
-		Name: p.Name, Pool: p.Spec.Pool, Boot: p.Status.Boot,
-		Live: ok && ago < silence, Renewed: true,
-		Out:      p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyLeft,
-		Reported: p.Status.Boot != "" && p.Status.Phase == v1alpha1.ProxyServing,
-		// Reports are read after Proxies, so that they are as new.
-		Settled: true,
-		Held:    p.Status.Held, Through: ack.ParseThrough(p.Status.Through), Reports: map[string]*v1alpha1.ProxyReport{},
-	}
-	for _, text := range p.Spec.Addresses {
-		if a, err := netip.ParseAddr(text); err == nil {
-			v.Addresses = append(v.Addresses, a.Unmap())
-		}
-	}
+	// The CLI reads ProxyReports after Proxies, so the reports are current.
+	observed := ack.Observation{Live: ok && ago < silence, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
 	if lease != nil {
-		switch lease.Annotations[v1alpha1.AnnotationBoot] {
-		case "":
-		case p.Status.Boot:
-			var t v1alpha1.Through
-			if err := json.Unmarshal([]byte(lease.Annotations[v1alpha1.AnnotationThrough]), &t); err == nil {
-				v.Through = v.Through.Max(ack.ParseThrough(t))
-			}
-		default:
-			v.Reported = false
-		}
+		observed.Lease, _ = ack.ParseLease(lease.Annotations) // An invalid Lease acknowledges nothing.
 	}
 	for _, r := range o.Reports {
-		if r.Name == p.Name && r.Boot == p.Status.Boot {
-			v.Reports[r.Namespace] = r
+		if r.Name == p.Name {
+			observed.Reports[r.Namespace] = r
 		}
 	}
-	return v
+	return ack.NewProxy(p, observed)
 }
 
 // proxyState says in words how a proxy is; Broken: it can't serve.
@@ -220,16 +198,11 @@ func against(o *Objects, a *v1alpha1.Address) string {
 	if o.hidden("proxies") || o.hidden("leases") {
 		return ""
 	}
-	var waiting []ack.Waiting
-	for _, v := range views(o, a.Spec.ProxyPool) {
-		if v.Out || gone(v, a) {
-			continue
+	waiting := releaseBlockers(o, a, views(o, a.Spec.ProxyPool)...)
+	for i := range waiting {
+		if waiting[i].Silent {
+			waiting[i].Why = "is silent"
 		}
-		why := "has not reported it gone yet"
-		if !v.Live {
-			why = "is silent"
-		}
-		waiting = append(waiting, ack.Waiting{Proxy: v.Name, Why: why})
 	}
 	if len(waiting) == 0 {
 		return ""
@@ -237,14 +210,16 @@ func against(o *Objects, a *v1alpha1.Address) string {
 	return ", waiting for proxies: " + ack.Names(waiting)
 }
 
-// gone: the proxy lists it so in a namespace of a holder.
-func gone(v *ack.Proxy, a *v1alpha1.Address) bool {
-	for _, report := range v.Reports {
-		for _, e := range report.Addresses {
-			if e.Name == a.Name && e.UID == string(a.UID) && e.State == v1alpha1.ReportedGone {
-				return true
-			}
-		}
+// releaseBlockers returns the proxies that have not confirmed the release of an address. The CLI
+// does not read Namespaces, so it expects a report in the namespace of every holder.
+func releaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
+	release := ack.Release{Name: a.Name, UID: string(a.UID)}
+	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // Without a version, the reports decide.
+	release.IgnoreSilent = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
+		return p.Name == a.Spec.Pool && p.Spec.OnSilentProxy == kube.SilentRelease
+	})
+	for _, h := range a.Spec.Holders {
+		release.Namespaces = append(release.Namespaces, h.Namespace)
 	}
-	return false
+	return ack.JudgeReleased(release, proxies)
 }

@@ -3,19 +3,14 @@ package proxytracker
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"log/slog"
-	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	coordinationv1 "k8s.io/api/coordination/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -56,7 +51,7 @@ type Fleet struct {
 
 	mu       sync.Mutex
 	proxies  map[string]*v1alpha1.Proxy
-	leases   map[string]leaseWord
+	leases   map[string]ack.Lease
 	silent   map[string]bool // Leases that were live and aren't
 	liveness *ack.Liveness
 	reports  map[string]map[string]*v1alpha1.ProxyReport // by proxy, then namespace
@@ -72,14 +67,6 @@ type Fleet struct {
 	once    sync.Once
 }
 
-// leaseWord is what a proxy's Lease repeats.
-type leaseWord struct {
-	boot    string
-	through ack.Vector
-	// seq of the status that through belongs to.
-	seq int64
-}
-
 // New returns a Fleet that knows nothing.
 func New(o Options) *Fleet {
 	if o.WentBack == nil {
@@ -89,7 +76,7 @@ func New(o Options) *Fleet {
 	liveness.Timeout = cmp.Or(o.LeaseTimeout, liveness.Timeout)
 	return &Fleet{
 		log: o.Logger, now: o.Now, lease: o.Lease, wentBack: o.WentBack,
-		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]leaseWord{}, silent: map[string]bool{}, liveness: liveness,
+		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]ack.Lease{}, silent: map[string]bool{}, liveness: liveness,
 		reports: map[string]map[string]*v1alpha1.ProxyReport{}, views: map[string][]*ack.Proxy{}, change: newChange(),
 		wake: make(chan struct{}, 1), rearm: make(chan struct{}, 1), reading: make(chan struct{}),
 	}
@@ -160,52 +147,13 @@ func (f *Fleet) LastSeen(proxy string) time.Time {
 // view joins what is known of one proxy; f.mu is held.
 func (f *Fleet) view(p *v1alpha1.Proxy) *ack.Proxy {
 	written, err := ack.ParseVersion(p.Status.Reports)
-	v := &ack.Proxy{
-		Name: p.Name, Pool: p.Spec.Pool, Boot: p.Status.Boot,
-		Live:     !f.silent[p.Name] && !f.liveness.LastSeen(p.Name).IsZero(),
-		Renewed:  f.liveness.Renewed(p.Name),
-		Out:      p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyLeft,
-		Reported: p.Status.Boot != "" && p.Status.Phase == v1alpha1.ProxyServing,
-		Settled:  err == nil && f.reached >= written,
-		Held:     p.Status.Held,
-		Epoch:    p.Status.Epoch, Thawed: p.Status.ThawedEpoch, OnMachine: p.Spec.MachineRef != nil,
-		Through: ack.ParseThrough(p.Status.Through),
-		Reports: map[string]*v1alpha1.ProxyReport{},
-	}
-	for _, text := range p.Spec.Addresses {
-		if a, err := netip.ParseAddr(text); err == nil && !a.IsUnspecified() { // else it is nobody's to reach
-			v.Addresses = append(v.Addresses, a.Unmap())
-		}
-	}
-	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged); c != nil && c.Status == metav1.ConditionTrue {
-		v.HubChanged = c.Reason
-	}
-	switch word := f.leases[p.Name]; word.boot {
-	case "":
-	case p.Status.Boot:
-		// A status that the Lease knows and that isn't here yet may say that the hub has changed.
-		v.Renewed = v.Renewed && word.seq <= p.Status.Seq
-		// What a later status said of exceptions isn't known here yet. What an earlier one said may have been taken
-		// back since: the versions of a hub that has changed mean something else.
-		if p.Status.Seq == word.seq || word.seq == 0 && v.HubChanged == "" {
-			v.Through = v.Through.Max(word.through)
-		}
-	default:
-		// Another process renews the Lease than the one that reported. Either that one is gone, or this one: their
-		// watches lag each other.
-		v.Passing, v.Reported, v.Renewed = v.Reported, false, false
-	}
-	for namespace, r := range f.reports[p.Name] {
-		switch {
-		case r.Boot == p.Status.Boot:
-			v.Reports[namespace] = r
-		case v.Reported:
-			// A boot that serves has replaced the reports of those before it. So this is of one after it, whose status
-			// isn't here yet, or of one before it, where it can't write.
-			v.Held = append(slices.Clip(v.Held), namespace)
-		}
-	}
-	return v
+	return ack.NewProxy(p, ack.Observation{
+		Lease:          f.leases[p.Name],
+		Live:           !f.silent[p.Name] && !f.liveness.LastSeen(p.Name).IsZero(),
+		Renewed:        f.liveness.Renewed(p.Name),
+		Reports:        f.reports[p.Name],
+		ReportsCurrent: err == nil && f.reached >= written,
+	})
 }
 
 // touch notes that a pool's views changed; f.mu is held.
@@ -291,22 +239,9 @@ func (f *Fleet) SetLease(l *coordinationv1.Lease) {
 		default:
 		}
 	}
-	word := leaseWord{boot: l.Annotations[v1alpha1.AnnotationBoot]}
-	if s := l.Annotations[v1alpha1.AnnotationThrough]; s != "" {
-		var t v1alpha1.Through
-		if err := json.Unmarshal([]byte(s), &t); err != nil {
-			f.log.Warn("a proxy's lease repeats no readable through", "proxy", l.Name, "err", err)
-		} else {
-			word.through = ack.ParseThrough(t)
-		}
-	}
-	if s := l.Annotations[v1alpha1.AnnotationSeq]; s != "" {
-		seq, err := strconv.ParseInt(s, 10, 64)
-		if err != nil {
-			f.log.Warn("a proxy's lease names no readable seq", "proxy", l.Name, "err", err)
-			word.through = ack.Vector{}
-		}
-		word.seq = seq
+	word, err := ack.ParseLease(l.Annotations)
+	if err != nil {
+		f.log.Warn("ignoring the applied resource versions in an invalid proxy Lease", "proxy", l.Name, "err", err)
 	}
 	before, known := f.leases[l.Name]
 	changed := !known || word != before || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive

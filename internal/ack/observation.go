@@ -1,0 +1,101 @@
+package ack
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Lease is the progress that a proxy publishes in the annotations of its Lease.
+type Lease struct {
+	instanceID string
+	applied    Vector
+	// sequence identifies the Proxy status that applied extends.
+	sequence int64
+}
+
+// ParseLease parses the annotations of a proxy's Lease. After an error the result is still
+// usable, but acknowledges nothing.
+func ParseLease(annotations map[string]string) (Lease, error) {
+	l := Lease{instanceID: annotations[v1alpha1.AnnotationBoot]}
+	if s := annotations[v1alpha1.AnnotationSeq]; s != "" {
+		var err error
+		if l.sequence, err = strconv.ParseInt(s, 10, 64); err != nil {
+			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationSeq, err)
+		}
+	}
+	if s := annotations[v1alpha1.AnnotationThrough]; s != "" {
+		var t v1alpha1.Through
+		if err := json.Unmarshal([]byte(s), &t); err != nil {
+			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationThrough, err)
+		}
+		l.applied = ParseThrough(t)
+	}
+	return l, nil
+}
+
+// Observation holds the state of a proxy that is not part of its Proxy object.
+type Observation struct {
+	Lease Lease
+	// Live is true if the Lease has not expired.
+	Live bool
+	// Renewed is true if the Lease was renewed after the observer started.
+	Renewed bool
+	// Reports are the proxy's ProxyReports by namespace.
+	Reports map[string]*v1alpha1.ProxyReport
+	// ReportsCurrent is true if Reports is at least as recent as the Proxy status.
+	ReportsCurrent bool
+}
+
+// NewProxy combines a Proxy object with its Lease and its ProxyReports.
+func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
+	v := &Proxy{
+		Name: p.Name, Pool: p.Spec.Pool, Boot: p.Status.Boot,
+		Live: o.Live, Renewed: o.Renewed, Settled: o.ReportsCurrent,
+		Out:      p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyLeft,
+		Reported: p.Status.Boot != "" && p.Status.Phase == v1alpha1.ProxyServing,
+		Held:     p.Status.Held,
+		Epoch:    p.Status.Epoch, Thawed: p.Status.ThawedEpoch, OnMachine: p.Spec.MachineRef != nil,
+		Through: ParseThrough(p.Status.Through),
+		Reports: map[string]*v1alpha1.ProxyReport{},
+	}
+	for _, text := range p.Spec.Addresses {
+		if a, err := netip.ParseAddr(text); err == nil && !a.IsUnspecified() {
+			v.Addresses = append(v.Addresses, a.Unmap())
+		}
+	}
+	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged); c != nil && c.Status == metav1.ConditionTrue {
+		v.HubChanged = c.Reason
+	}
+	switch l := o.Lease; l.instanceID {
+	case "":
+	case p.Status.Boot:
+		// If the Lease refers to a newer status, that status may report a hub change.
+		v.Renewed = v.Renewed && l.sequence <= p.Status.Seq
+		// The Lease only extends the status that it refers to. A newer status may come with
+		// unseen reports, and the versions of an older one may belong to a different hub.
+		if p.Status.Seq == l.sequence || l.sequence == 0 && v.HubChanged == "" {
+			v.Through = v.Through.Max(l.applied)
+		}
+	default:
+		// Different processes wrote the Lease and the status. Either one may be stale.
+		v.Passing, v.Reported, v.Renewed = v.Reported, false, false
+	}
+	for namespace, r := range o.Reports {
+		switch {
+		case r.Boot == p.Status.Boot:
+			v.Reports[namespace] = r
+		case v.Reported:
+			// A serving process replaces the reports of earlier processes. Either that write
+			// failed, or the report is from a newer process whose status has not arrived.
+			v.Held = append(slices.Clip(v.Held), namespace)
+		}
+	}
+	return v
+}
