@@ -42,10 +42,10 @@ func NewContact(o Options) (*Contact, error) {
 		return nil, err
 	}
 	c := &Contact{namespace: o.HubNamespace, tenantName: o.TenantName, instance: o.Instance, log: o.Logger}
-	if c.tenant, err = client.New(apiretry.Polite(o.Tenant), live); err != nil {
+	if c.tenant, err = client.New(apiretry.WithRetryAfter(o.Tenant), live); err != nil {
 		return nil, fmt.Errorf("making the tenant's client: %w", err)
 	}
-	if c.hub, err = client.New(apiretry.Polite(o.Hub), live); err != nil {
+	if c.hub, err = client.New(apiretry.WithRetryAfter(o.Hub), live); err != nil {
 		return nil, fmt.Errorf("making the hub's client: %w", err)
 	}
 	return c, nil

@@ -35,7 +35,7 @@ type reach struct {
 }
 
 func newReach(cfg *rest.Config, log *slog.Logger) (*reach, error) {
-	c, err := discovery.NewDiscoveryClientForConfig(apiretry.Polite(cfg))
+	c, err := discovery.NewDiscoveryClientForConfig(apiretry.WithRetryAfter(cfg))
 	if err != nil {
 		return nil, fmt.Errorf("making a client: %w", err)
 	}

@@ -46,7 +46,7 @@ const (
 	reviewBurst      = 10
 )
 
-// askFirst lets those see h whom the API server allows. It asks within reviewsPerSecond, and logs what fails once in sayEvery.
+// askFirst lets those see h whom the API server allows. It asks within reviewsPerSecond, and logs what fails once in logSampleInterval.
 func askFirst(h http.Handler, api *rest.Config, log *slog.Logger) (http.Handler, error) {
 	api = rest.CopyConfig(api)
 	api.UserAgent += "/metrics-review"
@@ -57,7 +57,7 @@ func askFirst(h http.Handler, api *rest.Config, log *slog.Logger) (http.Handler,
 	}
 	filter, err := filters.WithAuthenticationAndAuthorization(api, client)
 	if err == nil {
-		h, err = filter(logr.FromSlogHandler(newSeldom(log.Handler())), h)
+		h, err = filter(logr.FromSlogHandler(newLogSampler(log.Handler())), h)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("asking who may see metrics: %w", err)

@@ -230,7 +230,7 @@ func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
 	if n, most := reviews.Load(), reviewBurst+reviewsPerSecond*took.Seconds()+1; float64(n) > most || n == 0 {
 		t.Errorf("%d tokens cost %d reviews in %v, want at most %v", strangers, n, took, most)
 	}
-	if n, most := lines.n.Load(), 1+int32(took/sayEvery); n > most || n == 0 {
+	if n, most := lines.n.Load(), 1+int32(took/logSampleInterval); n > most || n == 0 {
 		t.Errorf("%d tokens cost %d lines in %v, want at most %d", strangers, n, took, most)
 	}
 	if got := agent.Load(); got != "fairlead-proxy/1.0/metrics-review" {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxyproto"
 )
 
 // Once runs a probe once, outside any Checker.
@@ -53,7 +54,7 @@ func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) erro
 		return fmt.Errorf("connecting: %w", plain(err))
 	}
 	if v := c.ProxyProtocol; v != 0 {
-		header, ok := nobody(v)
+		header, ok := proxyproto.LocalHeader(v)
 		if !ok {
 			return fmt.Errorf("version %d of the PROXY protocol is not known", v)
 		}
@@ -97,19 +98,6 @@ func askOver(conn net.Conn, address string, c lb.Check) error {
 		return askHTTP(secure, address, c)
 	}
 	return fmt.Errorf("check %q is not known", c.Kind)
-}
-
-// nobody is the PROXY header of a connection that is made for nobody else: a
-// member takes it for the proxy's own.
-func nobody(version int) (string, bool) {
-	switch version {
-	case 1:
-		return "PROXY UNKNOWN\r\n", true
-	case 2:
-		// Signature, version 2 and command LOCAL, family unspecified, no address.
-		return "\r\n\r\n\x00\r\nQUIT\n" + "\x20\x00\x00\x00", true
-	}
-	return "", false
 }
 
 // askHTTP asks and reads the status line; the rest of the answer doesn't matter.

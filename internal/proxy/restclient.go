@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ack "fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/kube/apiretry"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -34,7 +35,7 @@ type Client struct {
 // Kubernetes' kinds and ours. watchErrors is told of each watch that broke.
 func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchErrors func(resource string, err error)) (*Client, error) {
 	c := &Client{name: name, parameters: runtime.NewParameterCodec(scheme), watchErrors: watchErrors}
-	http, err := rest.HTTPClientFor(mannered(cfg))
+	http, err := rest.HTTPClientFor(apiretry.WithRetryAfter(cfg))
 	if err != nil {
 		return nil, fmt.Errorf("making a client of the hub: %w", err)
 	}

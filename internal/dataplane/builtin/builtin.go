@@ -6,10 +6,12 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 )
 
 // Name is the word for this data plane in flags, reports and metrics.
@@ -32,7 +34,7 @@ type Dataplane struct {
 	flows       atomic.Int64
 	tenantFlows sync.Map
 	// fewFiles and failedAccept keep the log short.
-	fewFiles, failedAccept seldom
+	fewFiles, failedAccept rate.Sometimes
 	// remain is what the predecessor has open.
 	remain atomic.Pointer[dataplane.Open]
 	// running counts accept loops and connections.
@@ -66,26 +68,28 @@ var _ dataplane.Dataplane = (*Dataplane)(nil)
 func New(o Options) *Dataplane {
 	o = o.complete()
 	return &Dataplane{
-		o:         o,
-		log:       o.Logger,
-		metrics:   newMetrics(o.Registerer),
-		penalties: newPenalties(),
-		leaving:   newLeaving(),
-		assigned:  newAssigned(o.Logger),
-		buffers:   sync.Pool{New: func() any { return new([bufferSize]byte) }},
-		datagrams: sync.Pool{New: func() any { return new([datagramSize]byte) }},
-		inherited: map[bound]int{},
-		pipes:     make(pipes, maxIdlePipes),
-		groups:    map[groupKey]*group{},
-		ending:    map[lb.Socket]*datagrams{},
-		ended:     map[groupKey]struct{}{},
-		targets:   map[targetKey]*target{},
-		tables:    map[lb.TableKey]*table{},
-		byCheck:   map[lb.Check]map[*table]struct{}{},
-		pools:     map[poolKey]*pool{},
-		frontends: map[lb.FrontendID]*frontend{},
-		listeners: map[lb.Socket]*listener{},
-		unbound:   map[*listener]lb.Problem{},
+		fewFiles:     rate.Sometimes{Interval: time.Minute},
+		failedAccept: rate.Sometimes{Interval: time.Minute},
+		o:            o,
+		log:          o.Logger,
+		metrics:      newMetrics(o.Registerer),
+		penalties:    newPenalties(),
+		leaving:      newLeaving(),
+		assigned:     newAssigned(o.Logger),
+		buffers:      sync.Pool{New: func() any { return new([bufferSize]byte) }},
+		datagrams:    sync.Pool{New: func() any { return new([datagramSize]byte) }},
+		inherited:    map[bound]int{},
+		pipes:        make(pipes, maxIdlePipes),
+		groups:       map[groupKey]*group{},
+		ending:       map[lb.Socket]*datagrams{},
+		ended:        map[groupKey]struct{}{},
+		targets:      map[targetKey]*target{},
+		tables:       map[lb.TableKey]*table{},
+		byCheck:      map[lb.Check]map[*table]struct{}{},
+		pools:        map[poolKey]*pool{},
+		frontends:    map[lb.FrontendID]*frontend{},
+		listeners:    map[lb.Socket]*listener{},
+		unbound:      map[*listener]lb.Problem{},
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"fairlead.dev/fairlead/internal/proxyproto"
 )
 
 // conn is a client's connection and, once there is one, its way on to a member.
@@ -79,7 +81,7 @@ func (c *conn) reach(d *Dataplane, m *member, to netip.AddrPort) (result string)
 	target, err := dialTCP(to, d.o.ConnectTimeout)
 	if err == nil {
 		if version := c.front.config.Load().ProxyProtocol; version != 0 {
-			err = sayProxied(target, version, c.from, netip.AddrPortFrom(c.front.id.Address, c.front.id.Port))
+			_, err = target.Write(proxyproto.Header(version, c.from, netip.AddrPortFrom(c.front.id.Address, c.front.id.Port)))
 		}
 		if err == nil {
 			if c.reaches(target) {

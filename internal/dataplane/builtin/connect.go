@@ -170,9 +170,9 @@ func (d *Dataplane) judge(address netip.AddrPort, err error) string {
 	case err == nil:
 		return connected
 	case scarce(err), errors.Is(err, syscall.EADDRNOTAVAIL):
-		if d.fewFiles.now() {
+		d.fewFiles.Do(func() {
 			d.log.Error("connecting to a member failed for want of files or ports on this host", "member", address.String(), "err", err)
-		}
+		})
 		return noResources
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // it takes no connection at this port
 		d.penalties.add(address, refusedPenalty)

@@ -165,9 +165,9 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 		}
 		// Most likely there are no files left: those that are open must end first.
 		d.metrics.acceptErrors.Inc()
-		if d.failedAccept.now() {
+		d.failedAccept.Do(func() {
 			d.log.Error("accepting clients failed, going on", "socket", l.socket.String(), "err", failed)
-		}
+		})
 		select {
 		case <-l.closed:
 		case <-time.After(pause):

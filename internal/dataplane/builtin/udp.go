@@ -194,9 +194,9 @@ func (d *Dataplane) receive(u *datagrams) {
 			continue
 		}
 		d.metrics.acceptErrors.Inc()
-		if d.failedAccept.now() {
+		d.failedAccept.Do(func() {
 			d.log.Error("receiving datagrams failed, going on", "socket", u.listener().socket.String(), "err", err)
-		}
+		})
 		time.Sleep(pause)
 		pause = min(2*pause, lastBackoff)
 	}

@@ -5,5 +5,5 @@
 // jitter, and offer no way to change that where an informer makes them. After an outage of
 // ten seconds they would sleep on for as long again while the API server is back.
 //
-// Polite is for all requests: none comes before the time that an API server told it.
+// WithRetryAfter is for all requests: none comes before the time that an API server told it.
 package apiretry

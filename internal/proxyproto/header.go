@@ -1,23 +1,29 @@
-package builtin
+// Package proxyproto encodes PROXY protocol headers, versions 1 and 2.
+package proxyproto
 
 import (
 	"encoding/binary"
 	"fmt"
-	"io"
 	"net/netip"
 )
 
 // signature begins a PROXY protocol header of version 2.
 const signature = "\r\n\r\n\x00\r\nQUIT\n"
 
-// sayProxied begins the stream to a member with who is proxied: the client,
-// and the address that it connected to (the frontend's, however it is bound).
-func sayProxied(to io.Writer, version int, client, front netip.AddrPort) error {
-	_, err := to.Write(proxyHeader(version, client, front))
-	return err
+// LocalHeader returns the header for a connection without a client, such as a health check.
+// It returns false if the version is unknown.
+func LocalHeader(version int) (string, bool) {
+	switch version {
+	case 1:
+		return "PROXY UNKNOWN\r\n", true
+	case 2:
+		return signature + "\x20\x00\x00\x00", true // command LOCAL, no address
+	}
+	return "", false
 }
 
-func proxyHeader(version int, client, front netip.AddrPort) []byte {
+// Header returns the header for a TCP connection from client to the frontend address front.
+func Header(version int, client, front netip.AddrPort) []byte {
 	v4 := client.Addr().Is4() && front.Addr().Is4()
 	if version == 1 {
 		family := "TCP4"

@@ -1,8 +1,9 @@
-package builtin
+package proxyproto
 
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -69,7 +70,7 @@ func FuzzProxyHeader(f *testing.F) {
 			version = 2
 		}
 		from, to := netip.AddrPortFrom(c, clientPort), netip.AddrPortFrom(a, frontPort)
-		gotFrom, gotTo := readHeader(t, proxyHeader(version, from, to))
+		gotFrom, gotTo := readHeader(t, Header(version, from, to))
 		if plainly(gotFrom) != plainly(from) || plainly(gotTo) != plainly(to) {
 			t.Fatalf("a member reads %s to %s, and it is %s to %s", gotFrom, gotTo, from, to)
 		}
@@ -79,4 +80,28 @@ func FuzzProxyHeader(f *testing.F) {
 // plainly is without zone, and IPv4 where it is that.
 func plainly(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().WithZone("").Unmap(), a.Port())
+}
+
+func TestProxyHeaders(t *testing.T) {
+	v4, front4 := netip.MustParseAddrPort("192.0.2.7:56324"), netip.MustParseAddrPort("198.51.100.1:443")
+	v6, front6 := netip.MustParseAddrPort("[2001:db8::7]:56324"), netip.MustParseAddrPort("[2001:db8:1::1]:443")
+	const start = "0d0a0d0a000d0a515549540a"
+	for _, test := range []struct {
+		version       int
+		client, front netip.AddrPort
+		want          string
+	}{
+		{1, v4, front4, "PROXY TCP4 192.0.2.7 198.51.100.1 56324 443\r\n"},
+		{1, v6, front6, "PROXY TCP6 2001:db8::7 2001:db8:1::1 56324 443\r\n"},
+		{2, v4, front4, start + "2111000cc0000207c6336401dc0401bb"},
+		{2, v6, front6, start + "21210024" + "20010db8000000000000000000000007" + "20010db8000100000000000000000001" + "dc0401bb"},
+	} {
+		got := string(Header(test.version, test.client, test.front))
+		if strings.HasPrefix(test.want, start) {
+			got = hex.EncodeToString([]byte(got))
+		}
+		if got != test.want {
+			t.Errorf("got %q, want %q", got, test.want)
+		}
+	}
 }

@@ -38,15 +38,18 @@ func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
 		{"unavailable, and says no time", http.StatusServiceUnavailable, "", http.MethodPost, "/a", 0},
 		{"no number", http.StatusTooManyRequests, "soon", http.MethodPost, "/a", 0},
 		{"no time", http.StatusTooManyRequests, "0", http.MethodPost, "/a", 0},
-		{"a day", http.StatusTooManyRequests, "86400", http.MethodPost, "/a", longest},
-		{"another status", http.StatusInternalServerError, "7", http.MethodPost, "/a", 0},
+		{"a day", http.StatusTooManyRequests, "86400", http.MethodPost, "/a", maxRetryAfter},
+		{"server error", http.StatusInternalServerError, "7", http.MethodPost, "/a", 7 * time.Second},
+		{"a date", http.StatusServiceUnavailable, "Fri, 31 Dec 1999 23:59:59 GMT", http.MethodPost, "/a", 0},
+		{"negative", http.StatusTooManyRequests, "-5", http.MethodPost, "/a", 0},
+		{"another status", http.StatusCreated, "7", http.MethodPost, "/a", 0},
 		{"another path", http.StatusTooManyRequests, "7", http.MethodPost, "/b", 0},
 		{"another method", http.StatusTooManyRequests, "7", http.MethodPut, "/a", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &server{status: c.status, after: c.after}
-				transport, err := rest.TransportFor(Polite(&rest.Config{Host: "http://hub", Transport: s}))
+				transport, err := rest.TransportFor(WithRetryAfter(&rest.Config{Host: "http://hub", Transport: s}))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -75,7 +78,7 @@ func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
 				if err := ask(t.Context(), c.method, c.path); err != nil || s.asked != 2 {
 					t.Errorf("asked %d times, %v", s.asked, err)
 				}
-				if waited := time.Since(began); waited != c.waits {
+				if waited := time.Since(began); waited < c.waits || waited > min(c.waits+c.waits/10, maxRetryAfter) {
 					t.Errorf("waited %s, want %s", waited, c.waits)
 				}
 			})

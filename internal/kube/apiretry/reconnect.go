@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 )
@@ -54,24 +55,12 @@ func (p *patient) RoundTrip(r *http.Request) (*http.Response, error) {
 		default:
 			return res, err
 		}
-		if !pause(r.Context(), wait) {
+		if !backoff.Sleep(r.Context(), backoff.Jitter(wait, 0.75, 1)) {
 			return res, err
 		}
 		if err == nil {
 			_ = res.Body.Close() // of a refusal that nobody reads
 		}
-	}
-}
-
-// pause returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
