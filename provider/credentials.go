@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -47,11 +48,11 @@ type InfraCluster struct {
 
 // credentials of an object: its own; else those of its Cluster's infrastructure, if that is of the provider's family; else none. A
 // problem says why there are none though somebody named some, or may have: never are the provider's own used instead.
-func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, *problem, error) {
+func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, *diag.Problem, error) {
 	spec, _ := o.Contract()
 	out, field := Credentials{Ref: spec.CredentialRef, Namespace: o.GetNamespace()}, "spec.credentialRef"
 	if out.Ref == nil {
-		var problem *problem
+		var problem *diag.Problem
 		var err error
 		if out, field, problem, err = r.ofFamily(ctx, o, cluster); problem != nil || err != nil || out.Ref == nil {
 			return Credentials{}, problem, err
@@ -62,12 +63,12 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 	}
 	name := out.Ref.Name
 	if out.Namespace != o.GetNamespace() {
-		return Credentials{}, &problem{contract.ReasonCredentialsNotFound, fmt.Sprintf("%s names Secret %s of namespace %s, and is itself of %s: put the Secret there, or name another in spec.credentialRef.", field, name, out.Namespace, o.GetNamespace())}, nil
+		return Credentials{}, diag.Problemf(contract.ReasonCredentialsNotFound, "%s names Secret %s of namespace %s, and is itself of %s: put the Secret there, or name another in spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
 	}
 	s := &corev1.Secret{}
 	err := r.live.Get(ctx, types.NamespacedName{Namespace: out.Namespace, Name: name}, s)
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return out, &problem{contract.ReasonCredentialsNotFound, fmt.Sprintf("The credentials in Secret %s can't be read: %v. Create it, let the provider read it, or mend %s.", name, err, field)}, nil
+		return out, diag.Problemf(contract.ReasonCredentialsNotFound, "The credentials in Secret %s can't be read: %v. Create it, let the provider read it, or mend %s.", name, err, field), nil
 	}
 	if err != nil {
 		return out, nil, fmt.Errorf("reading Secret %s: %w", name, err)
@@ -78,9 +79,9 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 
 // ofFamily are the credentials that the InfraCluster of a Cluster names, without their data, and the field that does; a nil Ref: none. Where
 // it is no more, they are those that were used last.
-func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *problem, error) {
-	missing := func(format string, args ...any) (Credentials, string, *problem, error) {
-		return Credentials{}, "", &problem{contract.ReasonCredentialsNotFound, fmt.Sprintf(format, args...)}, nil
+func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *diag.Problem, error) {
+	missing := func(format string, args ...any) (Credentials, string, *diag.Problem, error) {
+		return Credentials{}, "", diag.Problemf(contract.ReasonCredentialsNotFound, format, args...), nil
 	}
 	ref, found := referenceOf(cluster, "infrastructureRef")
 	n := slices.IndexFunc(r.InfraClusters, func(k InfraCluster) bool { return k.GroupKind == ref.GroupKind })

@@ -166,7 +166,7 @@ func TestCredentials(t *testing.T) {
 				t.Fatal(err)
 			}
 			if tc.says != "" {
-				if problem == nil || problem.reason != contract.ReasonCredentialsNotFound || !strings.Contains(problem.message, tc.says) {
+				if problem == nil || problem.Reason != contract.ReasonCredentialsNotFound || !strings.Contains(problem.Message, tc.says) {
 					t.Errorf("the problem is %+v, with %+v", problem, got)
 				}
 				return
@@ -257,7 +257,7 @@ func TestControlPlaneThatMayNotBeRead(t *testing.T) {
 			if err != nil || yes != tc.yes || (problem != nil) != tc.unknown {
 				t.Errorf("it says %t, %+v, %v", yes, problem, err)
 			}
-			if problem != nil && (problem.reason != contract.ReasonRoleUnknown || !strings.Contains(problem.message, "user foo may not")) {
+			if problem != nil && (problem.Reason != contract.ReasonRoleUnknown || !strings.Contains(problem.Message, "user foo may not")) {
 				t.Errorf("the problem is %+v", problem)
 			}
 		})

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -106,7 +107,7 @@ func referenceOf(cluster *unstructured.Unstructured, field string) (reference, b
 }
 
 // controlPlane says whether a LoadBalancer is its Cluster's control plane's. A problem says why that can't be seen.
-func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *problem, error) {
+func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *diag.Problem, error) {
 	if l.Spec.Role != "" || cluster == nil {
 		return lifecycle.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
 	}
@@ -115,7 +116,7 @@ func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer
 		plane, err := r.read(ctx, ref.GroupKind, ref.namespace, ref.name)
 		switch {
 		case apierrors.IsForbidden(err):
-			return false, &problem{contract.ReasonRoleUnknown, fmt.Sprintf("%s of Cluster %s may name LoadBalancer %s as its own, and can't be read: %v. Give the provider that right, or set spec.role of the LoadBalancer.", ref, cluster.GetName(), l.Name, err)}, nil
+			return false, diag.Problemf(contract.ReasonRoleUnknown, "%s of Cluster %s may name LoadBalancer %s as its own, and can't be read: %v. Give the provider that right, or set spec.role of the LoadBalancer.", ref, cluster.GetName(), l.Name, err), nil
 		case err != nil:
 			return false, nil, err
 		case plane != nil:

@@ -1,12 +1,12 @@
 package provider
 
 import (
-	"fmt"
 	"net"
 	"strconv"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -19,19 +19,16 @@ type said struct {
 	exists bool
 }
 
-// problem is a reason and a message for a condition.
-type problem struct{ reason, message string }
-
 // passage is what the gate says.
 type passage struct {
 	// wait: nothing may be done outside.
-	wait *problem
+	wait *diag.Problem
 	// push is written to the object's spec.endpoint first.
 	push *clusterv1.Endpoint
 	// endpoint is the one to be made; empty: the provider chooses.
 	endpoint clusterv1.Endpoint
 	// differs: what is outside goes on as it is, though another endpoint is asked for.
-	differs *problem
+	differs *diag.Problem
 }
 
 // gate lets nothing be made outside before the endpoint is settled that somebody set: the Cluster's must have come down to
@@ -46,15 +43,15 @@ func gate(s said) passage {
 	case !isSet(cluster) || sameEndpoint(cluster, s.loadBalancer):
 	case s.exists: // the Cluster and its LoadBalancer are for others to bring together
 	case !isSet(s.loadBalancer):
-		return passage{wait: &problem{contract.ReasonEndpointNotPushed, fmt.Sprintf("The Cluster has the endpoint %s, which its LoadBalancer doesn't say yet in spec.endpoint: nothing is made before.", text(cluster))}}
+		return passage{wait: diag.Problemf(contract.ReasonEndpointNotPushed, "The Cluster has the endpoint %s, which its LoadBalancer doesn't say yet in spec.endpoint: nothing is made before.", text(cluster))}
 	default:
-		return passage{wait: &problem{contract.ReasonEndpointConflict, fmt.Sprintf("The Cluster has the endpoint %s, and its LoadBalancer says %s in spec.endpoint: make them the same.", text(cluster), text(s.loadBalancer))}}
+		return passage{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster has the endpoint %s, and its LoadBalancer says %s in spec.endpoint: make them the same.", text(cluster), text(s.loadBalancer))}
 	}
 	switch {
 	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.own):
 		return passage{endpoint: s.own}
 	case s.exists && isSet(s.own):
-		return passage{endpoint: s.own, differs: &problem{contract.ReasonEndpointDiffers, fmt.Sprintf("The LoadBalancer says %s in spec.endpoint, and %s was made and is kept: say that there, or delete this object to have another one made.", text(s.loadBalancer), text(s.own))}}
+		return passage{endpoint: s.own, differs: diag.Problemf(contract.ReasonEndpointDiffers, "The LoadBalancer says %s in spec.endpoint, and %s was made and is kept: say that there, or delete this object to have another one made.", text(s.loadBalancer), text(s.own))}
 	}
 	push := s.loadBalancer
 	return passage{push: &push, endpoint: push}

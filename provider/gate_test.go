@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -50,9 +51,9 @@ func TestGate(t *testing.T) {
 	}
 }
 
-func reasonOf(p *problem) string {
+func reasonOf(p *diag.Problem) string {
 	if p == nil {
 		return ""
 	}
-	return p.reason
+	return p.Reason
 }

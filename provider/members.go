@@ -7,6 +7,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 )
 
@@ -18,7 +19,7 @@ type target struct {
 	// beyond the Tenant's quota: it isn't added; one that is in stays.
 	beyond bool
 	// missing says why it has no address.
-	missing *problem
+	missing *diag.Problem
 	// drainFor is how long open connections may run on; 0: without bound.
 	drainFor time.Duration
 }
@@ -72,7 +73,7 @@ func plan(s scene) planned {
 			complete = false // its address may be one of those outside
 			status.State = contract.StateWaiting
 			if t.missing != nil {
-				status.Reason, status.Message = t.missing.reason, t.missing.message
+				status.Reason, status.Message = t.missing.Reason, t.missing.Message
 			}
 		case !t.Draining && known[t.Address], t.Draining && serving[t.Address]:
 			status.State, status.Reason = contract.StateWaiting, contract.ReasonAddressShared

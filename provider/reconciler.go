@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -60,7 +61,7 @@ type record struct {
 // attempt is one that failed at what key says, and isn't made again before a time, however often members are looked at.
 type attempt struct {
 	key     string
-	problem *problem
+	problem *diag.Problem
 	urgency urgency
 	times   int
 	again   time.Time
@@ -361,7 +362,7 @@ func (p *pass) delete(ctx context.Context, cluster *unstructured.Unstructured) (
 	case err != nil:
 		return p.failed(ctx, err), nil
 	}
-	p.problem = &problem{contract.ReasonDeleting, "It is being deleted outside."}
+	p.problem = &diag.Problem{Reason: contract.ReasonDeleting, Message: "It is being deleted outside."}
 	return underWay, nil
 }
 

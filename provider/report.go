@@ -11,6 +11,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -31,12 +33,12 @@ const maxObserved = 1000
 type report struct {
 	paused string
 	// problem is why the pass couldn't go on.
-	problem *problem
+	problem *diag.Problem
 	// exists and absent: the load balancer was seen to be there, or not to be.
 	exists, absent bool
 	state          *State
 	// differs and refused are why what is there isn't made as it should be; its members are seen to all the same.
-	differs, refused *problem
+	differs, refused *diag.Problem
 	planned          *planned
 	// groups are the TargetGroups that planned is of.
 	groups   []contract.ObservedTargetGroup
@@ -49,7 +51,7 @@ type report struct {
 
 // fail ends a pass that can't go on until something changes.
 func (r *report) fail(reason, message string) urgency {
-	r.problem = &problem{reason, message}
+	r.problem = &diag.Problem{Reason: reason, Message: message}
 	return atRest
 }
 
@@ -73,7 +75,7 @@ func (p *pass) failed(ctx context.Context, err error) urgency {
 	case IsTerminal(err):
 		reason, advice, u = contract.ReasonProviderRefused, "it is tried again when something changes", atRest
 	}
-	p.problem = &problem{reason, fmt.Sprintf("%s: %s.", err, advice)}
+	p.problem = diag.Problemf(reason, "%s: %s.", err, advice)
 	log.Info("the provider failed", "reason", reason, "error", err.Error())
 	return u
 }
@@ -167,9 +169,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 			}
 		}
 	}
-	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: generation})
-	}
+	set := conditions.Setter(&s.Conditions, generation)
 	if r.paused != "" {
 		set(contract.ConditionPaused, metav1.ConditionTrue, contract.ReasonPaused, r.paused+" Nothing is done outside.")
 		return
@@ -181,15 +181,15 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	case r.exists:
 		set(contract.ConditionExists, metav1.ConditionTrue, contract.ReasonAsExpected, "")
 	case r.absent && problem != nil:
-		set(contract.ConditionExists, metav1.ConditionFalse, problem.reason, problem.message)
+		set(contract.ConditionExists, metav1.ConditionFalse, problem.Reason, problem.Message)
 	case problem != nil && !meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists):
-		set(contract.ConditionExists, metav1.ConditionUnknown, problem.reason, problem.message)
+		set(contract.ConditionExists, metav1.ConditionUnknown, problem.Reason, problem.Message)
 	}
 	matches := r.mismatch()
 	switch {
 	case r.problem != nil && !r.exists: // what isn't seen is as it was
 	case matches != nil:
-		set(contract.ConditionMatchesConfig, metav1.ConditionFalse, matches.reason, matches.message)
+		set(contract.ConditionMatchesConfig, metav1.ConditionFalse, matches.Reason, matches.Message)
 	case r.state != nil:
 		set(contract.ConditionMatchesConfig, metav1.ConditionTrue, contract.ReasonAsExpected, "")
 	}
@@ -206,17 +206,17 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	case r.state != nil:
 		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonPending, "It has no endpoint yet.")
 	case problem != nil && (r.absent || !was(contract.ConditionReady) || !meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists)):
-		set(contract.ConditionReady, metav1.ConditionFalse, problem.reason, problem.message)
+		set(contract.ConditionReady, metav1.ConditionFalse, problem.Reason, problem.Message)
 	}
 	if bad := r.trouble(matches); bad != nil {
-		set(contract.ConditionDegraded, metav1.ConditionTrue, bad.reason, bad.message)
+		set(contract.ConditionDegraded, metav1.ConditionTrue, bad.Reason, bad.Message)
 	} else {
 		set(contract.ConditionDegraded, metav1.ConditionFalse, contract.ReasonAsExpected, "")
 	}
 }
 
 // mismatch is why what is outside isn't as it should be; nil: it is, or that isn't known.
-func (r *report) mismatch() *problem {
+func (r *report) mismatch() *diag.Problem {
 	switch {
 	case r.problem != nil:
 		return r.problem
@@ -225,23 +225,23 @@ func (r *report) mismatch() *problem {
 	case r.differs != nil:
 		return r.differs
 	case r.state != nil && len(r.state.Drift) > 0:
-		return &problem{contract.ReasonDrift, r.state.Drift[0]}
+		return &diag.Problem{Reason: contract.ReasonDrift, Message: r.state.Drift[0]}
 	}
 	return nil
 }
 
 // trouble is what is wrong; nil: nothing.
-func (r *report) trouble(matches *problem) *problem {
+func (r *report) trouble(matches *diag.Problem) *diag.Problem {
 	switch {
 	case matches != nil:
 		return matches
 	case r.planned == nil:
 	case len(r.groups) == 0:
-		return &problem{contract.ReasonNoTargetGroups, "The LoadBalancer selects no TargetGroup: members outside stay as they are. Mend its selector, or create a TargetGroup, without targets if there should be none."}
+		return &diag.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup: members outside stay as they are. Mend its selector, or create a TargetGroup, without targets if there should be none."}
 	case len(r.planned.targets) > 0 && !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.Reason != contract.ReasonQuotaExceeded }):
-		return &problem{contract.ReasonQuotaExceeded, r.planned.targets[0].Message}
+		return &diag.Problem{Reason: contract.ReasonQuotaExceeded, Message: r.planned.targets[0].Message}
 	case !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.State == contract.StateActive }):
-		return &problem{contract.ReasonNoActiveTargets, "No target takes traffic: see status.targets."}
+		return &diag.Problem{Reason: contract.ReasonNoActiveTargets, Message: "No target takes traffic: see status.targets."}
 	}
 	return nil
 }
@@ -262,12 +262,12 @@ func withSince(next, before []clusterv1.TargetStatus) []clusterv1.TargetStatus {
 }
 
 // refuse says what of a wanted load balancer the technology can't do.
-func (s Supports) refuse(w Wanted, l *clusterv1.LoadBalancer) *problem {
-	no := func(field string) *problem {
-		return &problem{contract.ReasonNotSupported, fmt.Sprintf("LoadBalancer %s, %s: this provider can't do that: remove it, or use another provider.", l.Name, field)}
+func (s Supports) refuse(w Wanted, l *clusterv1.LoadBalancer) *diag.Problem {
+	no := func(field string) *diag.Problem {
+		return diag.Problemf(contract.ReasonNotSupported, "LoadBalancer %s, %s: this provider can't do that: remove it, or use another provider.", l.Name, field)
 	}
 	if len(w.Ports) == 0 {
-		return &problem{contract.ReasonPending, fmt.Sprintf("LoadBalancer %s, spec.ports: it has no ports: add one.", l.Name)}
+		return diag.Problemf(contract.ReasonPending, "LoadBalancer %s, spec.ports: it has no ports: add one.", l.Name)
 	}
 	for i, p := range w.Ports {
 		field := fmt.Sprintf("spec.ports[%d]", i)

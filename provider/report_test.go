@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/examples/foo-provider/api"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -32,7 +33,7 @@ func TestStatusIsNotWrittenFromAnOldObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := &pass{reconciler: &reconciler{client: c}, o: old}
-	p.problem = &problem{contract.ReasonProviderError, "503"}
+	p.problem = &diag.Problem{Reason: contract.ReasonProviderError, Message: "503"}
 	if _, err := p.writeStatus(t.Context()); !apierrors.IsConflict(err) {
 		t.Errorf("it writes, %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
@@ -90,11 +91,11 @@ func (r *reconciler) target(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 	ip, err := netip.ParseAddr(t.Address)
 	switch {
 	case t.Address == "":
-		t.missing = &problem{contract.ReasonNoAddress, "It has no address of the LoadBalancer's family yet."}
+		t.missing = &diag.Problem{Reason: contract.ReasonNoAddress, Message: "It has no address of the LoadBalancer's family yet."}
 	case err == nil && !admits(ip):
-		t.missing = &problem{contract.ReasonTargetNotAllowed, fmt.Sprintf("%s lies in none of the Tenant's targetCIDRs: the hub's operator adds its range.", ip)}
+		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "%s lies in none of the Tenant's targetCIDRs: the hub's operator adds its range.", ip)
 	case err != nil && !r.Supports.Names:
-		t.missing = &problem{contract.ReasonNotSupported, fmt.Sprintf("It is known by the name %s alone, and the provider sends to addresses only: write an address beside it.", t.Address)}
+		t.missing = diag.Problemf(contract.ReasonNotSupported, "It is known by the name %s alone, and the provider sends to addresses only: write an address beside it.", t.Address)
 	}
 	if t.missing != nil {
 		t.Address = ""

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -13,7 +14,7 @@ import (
 )
 
 // wanted is what is to be outside; a problem: nothing may be done. What was pushed is written by then, and the finalizer.
-func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Wanted, *problem, error) {
+func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Wanted, *diag.Problem, error) {
 	spec, _ := p.o.Contract()
 	if problem, err := p.checkID(ctx, spec); problem != nil || err != nil {
 		return Wanted{}, problem, err
@@ -48,7 +49,7 @@ func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *u
 	} else if problem != nil && unknown == nil {
 		p.refused = problem
 	}
-	var problem *problem
+	var problem *diag.Problem
 	if w.Credentials, problem, err = p.credentials(ctx, p.o, cluster); problem != nil || err != nil {
 		return Wanted{}, problem, err
 	}
@@ -78,10 +79,10 @@ func (p *pass) ref(c Credentials) (Ref, error) {
 }
 
 // checkID says why what spec.id names may not be touched.
-func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*problem, error) {
+func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
 	made := p.o.GetAnnotations()[contract.MadeAnnotation]
 	if made != "" && spec.ID != "" && made != spec.ID {
-		return &problem{contract.ReasonIDChanged, fmt.Sprintf("spec.id is %s, and %s was made for this object: put that back, or make another object to adopt the other.", spec.ID, made)}, nil
+		return diag.Problemf(contract.ReasonIDChanged, "spec.id is %s, and %s was made for this object: put that back, or make another object to adopt the other.", spec.ID, made), nil
 	}
 	if spec.ID == "" {
 		return nil, nil
@@ -92,7 +93,7 @@ func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*problem, erro
 	}
 	for _, x := range same {
 		if x.GetUID() != p.o.GetUID() && older(x, p.o) {
-			return &problem{contract.ReasonIDInUse, fmt.Sprintf("spec.id: %s is managed by %s/%s already: leave it to that one, or remove spec.id there.", spec.ID, x.GetNamespace(), x.GetName())}, nil
+			return diag.Problemf(contract.ReasonIDInUse, "spec.id: %s is managed by %s/%s already: leave it to that one, or remove spec.id there.", spec.ID, x.GetNamespace(), x.GetName()), nil
 		}
 	}
 	return nil, nil

@@ -1,12 +1,11 @@
 package ack
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // Proxy is what is known of one proxy. It is shared and never changed.
@@ -193,12 +192,8 @@ func appendProblems(have []Problem, reported []v1alpha1.RefusedFrontend, name st
 // Names lists who is waited for, at most three by name.
 func Names(waiting []Waiting) string {
 	var names []string
-	for i, w := range waiting {
-		if i == 3 {
-			names = append(names, fmt.Sprintf("%d more", len(waiting)-i))
-			break
-		}
+	for _, w := range waiting {
 		names = append(names, w.Proxy+" "+w.Why)
 	}
-	return strings.Join(names, "; ")
+	return diag.Clauses(names, 3)
 }

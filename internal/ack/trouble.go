@@ -2,8 +2,9 @@ package ack
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // Trouble is why the ledger may not say all that is served: nothing is granted or freed by it alone.
@@ -53,10 +54,10 @@ func FrozenText(frozen []*Proxy) string {
 	}
 	var out []string
 	if len(live) > 0 {
-		out = append(out, fmt.Sprintf("The hub has changed under proxies that serve on what they had: %s. Nothing new is granted and nothing is freed before the ledger has that.", some(live)))
+		out = append(out, fmt.Sprintf("The hub has changed under proxies that serve on what they had: %s. Nothing new is granted and nothing is freed before the ledger has that.", diag.List(live, 3)))
 	}
 	if len(silent) > 0 {
-		out = append(out, fmt.Sprintf("The hub has changed under proxies that are silent: %s. Bring each back, set spec.fenced on it if it can't serve any more, or delete its Proxy.", some(silent)))
+		out = append(out, fmt.Sprintf("The hub has changed under proxies that are silent: %s. Bring each back, set spec.fenced on it if it can't serve any more, or delete its Proxy.", diag.List(silent, 3)))
 	}
 	return strings.Join(out, " ")
 }
@@ -67,10 +68,3 @@ const (
 	MuteWait   = "The hub is being restored, and no proxy has said yet what it serves: nothing is granted before. The hub's operator starts one, or sets the AddressPool's spec.restoring to false."
 	UnseenWait = "The manager waits for proxies to be heard of. That is over in half a minute at most."
 )
-
-func some(names []string) string {
-	if len(names) > 3 {
-		return strings.Join(append(slices.Clone(names[:3]), fmt.Sprintf("%d more", len(names)-3)), ", ")
-	}
-	return strings.Join(names, ", ")
-}

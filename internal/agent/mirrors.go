@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/capi/management"
+	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -202,20 +203,20 @@ func (r *mirrors) Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string 
 
 // write brings what the hub has of a LoadBalancer to what is wanted, within hubAttempt. same says that the hub has it as it stands
 // here. again says when to look again.
-func (r *mirrors) write(ctx context.Context, l, have *clusterv1.LoadBalancer) (problem *management.Problem, same bool, again time.Duration, err error) {
+func (r *mirrors) write(ctx context.Context, l, have *clusterv1.LoadBalancer) (problem *diag.Problem, same bool, again time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, hubAttempt)
 	defer cancel()
 	of, want := management.Key(l), management.Want(l, have)
 	if have != nil {
 		if origin, ok := management.Origin(have); !ok || origin != of {
-			return &management.Problem{Reason: clusterv1.ReasonNameTaken, Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this one: rename this one, or ask the hub's operator", have.Name)}, false, 0, nil
+			return &diag.Problem{Reason: clusterv1.ReasonNameTaken, Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this one: rename this one, or ask the hub's operator", have.Name)}, false, 0, nil
 		}
 		if have.DeletionTimestamp != nil {
-			return &management.Problem{Reason: clusterv1.ReasonDeleting, Message: "the hub's LoadBalancer is being deleted, and is made again once it is gone"}, false, goneCheck, nil
+			return &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the hub's LoadBalancer is being deleted, and is made again once it is gone"}, false, goneCheck, nil
 		}
 	}
 	if yes, known := r.proxied(l.Spec.ClassName); known && !yes && l.Spec.ClassName != "" {
-		return &management.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("class %q of the hub has no proxies, so that nobody would say when they have stopped: use one that has", l.Spec.ClassName)}, false, refusedRetry, nil
+		return &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("class %q of the hub has no proxies, so that nobody would say when they have stopped: use one that has", l.Spec.ClassName)}, false, refusedRetry, nil
 	}
 	inHub := &v1alpha1.TargetGroupList{}
 	if err := r.hub.List(ctx, inHub, client.InNamespace(r.namespace), client.MatchingLabels{v1alpha1.LabelTargets: r.key(of).Name}); err != nil {
@@ -226,7 +227,7 @@ func (r *mirrors) write(ctx context.Context, l, have *clusterv1.LoadBalancer) (p
 		return nil, want.Same(have), 0, err // what the hub says of the LoadBalancer is a word on this one all the same
 	}
 	if l.Spec.ClassName == "" {
-		return &management.Problem{Reason: clusterv1.ReasonNoClass, Message: "no class is named, and the hub marks none as default for this Tenant: set spec.className"}, false, refusedRetry, nil
+		return &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "no class is named, and the hub marks none as default for this Tenant: set spec.className"}, false, refusedRetry, nil
 	}
 	if have != nil && have.Spec.ClassName != l.Spec.ClassName { // it can't change
 		r.log.Info("class changed, releasing", "loadbalancer", of)
@@ -275,9 +276,9 @@ func (r *mirrors) say(ctx context.Context, l, next *clusterv1.LoadBalancer) erro
 const hubRead = 2 * time.Second
 
 // hubRefusal is hubProblem for a LoadBalancer.
-func hubRefusal(err error, failing time.Duration) (p *management.Problem, retry time.Duration, tell bool) {
+func hubRefusal(err error, failing time.Duration) (p *diag.Problem, retry time.Duration, tell bool) {
 	said, retry, tell := hubProblem(err, failing)
-	p = &management.Problem{Reason: said.Reason, Message: said.Message}
+	p = &diag.Problem{Reason: said.Reason, Message: said.Message}
 	if errors.Is(err, errTaken) {
 		p.Message = err.Error() + ", which was not made from this LoadBalancer: rename it, or ask the hub's operator"
 	}

@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -116,7 +117,7 @@ func (r *Report) installed(all []Installed) {
 			r.add(c)
 		}
 		if len(unserved) > 0 {
-			r.add(Check{Area: area, Object: some(unserved), State: Warning, Message: "the API server doesn't serve these kinds: of a server without priority and fairness, a busy tenant may hold up others",
+			r.add(Check{Area: area, Object: diag.List(unserved, shownNames), State: Warning, Message: "the API server doesn't serve these kinds: of a server without priority and fairness, a busy tenant may hold up others",
 				Fix: "Have the API server serve them (--enable-priority-and-fairness), then: " + installedFix(area)})
 		}
 		if good > 0 {
@@ -132,7 +133,7 @@ func (r *Report) rights(all []Rights) {
 		case x.Hidden:
 			c.State, c.Message, c.Fix = Skipped, "you may not ask what others may do", "Ask with an identity that may create subjectaccessreviews."
 		case len(x.Lacks) > 0:
-			c.State, c.Message, c.Fix = Broken, fmt.Sprintf("may not %s", some(x.Lacks)), x.Fix
+			c.State, c.Message, c.Fix = Broken, fmt.Sprintf("may not %s", diag.List(x.Lacks, shownNames)), x.Fix
 		}
 		r.add(c)
 	}
@@ -160,7 +161,7 @@ func (r *Report) versions(f *Facts) {
 	var texts []string
 	for _, v := range slices.Sorted(maps.Keys(by)) {
 		slices.Sort(by[v])
-		texts = append(texts, fmt.Sprintf("%s: %s", v, some(by[v])))
+		texts = append(texts, fmt.Sprintf("%s: %s", v, diag.List(by[v], shownNames)))
 	}
 	switch {
 	case len(by) == 0:
@@ -233,7 +234,7 @@ func (r *Report) proxy(f *Facts, v *ack.Proxy) Check {
 	case hub.State != OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
 	case len(p.Status.Held) > 0:
-		c.State, c.Message = Warning, fmt.Sprintf("it can't write its report to %s", some(p.Status.Held))
+		c.State, c.Message = Warning, fmt.Sprintf("it can't write its report to %s", diag.List(p.Status.Held, shownNames))
 		c.Fix = "Its log says why. It needs the ClusterRole fairlead-proxy: kubectl apply -k config/rbac/hub"
 	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > aheadTolerance:
 		c.State = Warning
@@ -322,7 +323,7 @@ func (r *Report) management(x *ClusterFacts) {
 			Fix: "Ask with an identity that may read Leases in namespace " + v1alpha1.SystemNamespace + "."})
 	}
 	if len(m.Unserved) > 0 {
-		r.add(Check{Area: areaManagement, Object: some(m.Unserved), State: Warning, Message: "this cluster doesn't serve these kinds of Cluster API", Fix: "Install Cluster API; the agent notices by itself."})
+		r.add(Check{Area: areaManagement, Object: diag.List(m.Unserved, shownNames), State: Warning, Message: "this cluster doesn't serve these kinds of Cluster API", Fix: "Install Cluster API; the agent notices by itself."})
 	}
 	r.installed(m.Installed)
 	r.rights(m.Rights)

@@ -8,6 +8,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // nodes says which proxies don't reach which tenants' targets, by their checks.
@@ -86,7 +87,7 @@ func (r *Report) reach(f *Facts, object string, by checkedBy, targets map[member
 	}
 	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(sick[v.Name], sick[bad[0].Name]) }) {
 		names := sick[bad[0].Name]
-		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("every live proxy finds these of %s unhealthy: %s", count(len(targets), "target"), some(names))}
+		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("every live proxy finds these of %s unhealthy: %s", count(len(targets), "target"), diag.List(names, shownNames))}
 		c.Fix = "fairlead explain node " + names[0] + " --hub-namespace " + by.namespace
 		if len(names) == len(targets) {
 			c.State = Broken
@@ -96,7 +97,7 @@ func (r *Report) reach(f *Facts, object string, by checkedBy, targets map[member
 		return
 	}
 	for _, v := range bad {
-		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("proxy %s finds these of %s unhealthy, and others don't: %s", v.Name, count(len(targets), "target"), some(sick[v.Name]))}
+		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("proxy %s finds these of %s unhealthy, and others don't: %s", v.Name, count(len(targets), "target"), diag.List(sick[v.Name], shownNames))}
 		if len(sick[v.Name]) == len(targets) {
 			c.State = Broken
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // States of a target in TargetGroup.status, which leaves out active ones.
@@ -95,7 +96,7 @@ func (t Targets) find(o *Objects) ([]place, error) {
 		if of := generatedFrom(g); of != "" {
 			fix = generatedFix(of, t.Namespace, t.Target)
 		}
-		return nil, fmt.Errorf("%w %s: the group has no such target in spec.targets: it has %s%s", ErrTarget, t, some(targetNames(g)), fix)
+		return nil, fmt.Errorf("%w %s: the group has no such target in spec.targets: it has %s%s", ErrTarget, t, diag.List(targetNames(g), shownNames), fix)
 	}
 	return []place{{g, i}}, nil
 }
@@ -148,13 +149,13 @@ func (d *Drain) Judge(o *Objects) {
 		}
 	}
 	if len(lost) > 0 {
-		told = append(told, some(lost)+": gone from the hub, and nobody says whether connections there are still open")
+		told = append(told, diag.List(lost, shownNames)+": gone from the hub, and nobody says whether connections there are still open")
 	}
 	switch {
 	case d.State == DrainDraining:
-		d.Message = some(told)
+		d.Message = diag.List(told, shownNames)
 	case len(lost) > 0:
-		d.State, d.Message = DrainUnknown, some(told)
+		d.State, d.Message = DrainUnknown, diag.List(told, shownNames)
 		d.Fix = "Look for open connections on the host itself, or let the time for them pass, before you switch it off."
 	default:
 		d.Message = "every proxy has let go"

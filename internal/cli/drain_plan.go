@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -179,15 +180,15 @@ func (d *Drain) Refuse() bool {
 	}
 	var why []string
 	if len(unknown) > 0 {
-		why = append(why, fmt.Sprintf("it can't be told whether another member passes the check of %s: %s", some(unknown), doubt))
+		why = append(why, fmt.Sprintf("it can't be told whether another member passes the check of %s: %s", diag.List(unknown, shownNames), doubt))
 		d.Fix = "Ask with the hub operator's kubeconfig, while a proxy is live; or say --force, and clients may be refused meanwhile."
 	}
 	if len(dark) > 0 {
-		why = slices.Insert(why, 0, "no member would be left that gets new connections of "+some(dark))
+		why = slices.Insert(why, 0, "no member would be left that gets new connections of "+diag.List(dark, shownNames))
 		d.Fix = "Add targets or mend those that are unhealthy first; or say --force, and clients are refused meanwhile."
 	}
 	if len(d.standing) > 0 {
-		why = append(why, "the manager leaves alone what stands still, and has nothing drain: "+some(d.standing))
+		why = append(why, "the manager leaves alone what stands still, and has nothing drain: "+diag.List(d.standing, shownNames))
 		if len(dark) == 0 {
 			d.Fix = "End that first; or say --force, and they are drained once it ends."
 		}

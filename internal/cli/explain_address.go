@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/policy"
 )
@@ -234,7 +235,7 @@ func holderNames(entry *v1alpha1.Address) string {
 	if len(names) == 0 {
 		return "nobody"
 	}
-	return some(names)
+	return diag.List(names, shownNames)
 }
 
 // holdersRung says how those who hold it are served.

@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -87,7 +88,7 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "checks of single LoadBalancers fail, as of Services without a Pod there: " + some(others)})
+		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "checks of single LoadBalancers fail, as of Services without a Pod there: " + diag.List(others, shownNames)})
 	}
 	live := 0
 	for _, v := range views(o, "") {
@@ -103,7 +104,7 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 		r.Message = fmt.Sprintf("none of %s finds it unhealthy", count(live, "live proxy"))
 	case len(at) > 0:
 		r.State, r.Reason = Warning, v1alpha1.ReasonMembersUnhealthy
-		r.Message = fmt.Sprintf("it fails at the port of %s, and passes at the others'", some(at))
+		r.Message = fmt.Sprintf("it fails at the port of %s, and passes at the others'", diag.List(at, shownNames))
 	case len(unwell) < live:
 		r.State, r.Reason = Warning, v1alpha1.ReasonMembersUnhealthy
 		r.Message = fmt.Sprintf("%d of %d proxies find it unhealthy and the others do not: look at the way from those to it", len(unwell), live)

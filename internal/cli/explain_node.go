@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -194,7 +195,7 @@ func usersRung(o *Objects, g *v1alpha1.TargetGroup) Rung {
 	for _, l := range users {
 		names = append(names, userName(l))
 	}
-	r.Message = fmt.Sprintf("%s: %s", count(len(users), "LoadBalancer"), some(names))
+	r.Message = fmt.Sprintf("%s: %s", count(len(users), "LoadBalancer"), diag.List(names, shownNames))
 	return r
 }
 
@@ -204,14 +205,6 @@ func userName(l *clusterv1.LoadBalancer) string {
 		return "Service " + origin.String()
 	}
 	return "LoadBalancer " + l.Namespace + "/" + l.Name
-}
-
-// some lists names, and counts what is more than a few.
-func some(names []string) string {
-	if len(names) <= shownNames {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shownNames], ", "), len(names)-shownNames)
 }
 
 // usersOf are the LoadBalancers that select a group, by name.

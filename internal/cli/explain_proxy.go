@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -121,7 +122,7 @@ func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	}
 	if len(p.Status.Held) > 0 {
 		r.State = Warning
-		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("it can't write its report to %s: %s; what it says proves nothing there", count(len(p.Status.Held), "namespace"), some(p.Status.Held))})
+		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("it can't write its report to %s: %s; what it says proves nothing there", count(len(p.Status.Held), "namespace"), diag.List(p.Status.Held, shownNames))})
 	}
 	return r
 }

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -109,7 +110,7 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 	case o.DryRun:
 		out.State = LeavePlanned
 	case len(left) > 0:
-		out.State, out.Message = LeaveLeft, some(left)
+		out.State, out.Message = LeaveLeft, diag.List(left, shownNames)
 		out.Fix = "Run it again once they are paused no longer, or with --paused; see to what else is said."
 	default:
 		if err := h.lookAfter(ctx, kind, o, &out); err != nil || out.State != LeaveDone || !o.Agent {

@@ -6,23 +6,24 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // checkPool says why the pool may not be used at all.
-func (c *chooser) checkPool(pool *poolState) *problem {
+func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 	switch {
 	case pool.Unusable != "":
-		return problemf(clusterv1.ReasonNotSupported, "Address pool %s can't be used: %s", pool.Name, pool.Unusable)
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s can't be used: %s", pool.Name, pool.Unusable)
 	case pool.Hosts != "" && pool.Hosts != c.ProxyPool:
-		return problemf(clusterv1.ReasonNotSupported, "Address pool %s has the hosts' addresses of proxy pool %s, and the class's proxies are of pool %s: the hub's operator takes it off the class's addressPools.", pool.Name, pool.Hosts, c.ProxyPool)
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s has the hosts' addresses of proxy pool %s, and the class's proxies are of pool %s: the hub's operator takes it off the class's addressPools.", pool.Name, pool.Hosts, c.ProxyPool)
 	case !pool.Admits(c.Owner):
-		return problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s does not admit namespace %s: the hub's operator mends its spec.use.", pool.Name, c.Namespace)
+		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s does not admit namespace %s: the hub's operator mends its spec.use.", pool.Name, c.Namespace)
 	}
 	return nil
 }
 
 // checkFresh says why the pool gives nothing new, whether or not it has a free address.
-func (c *chooser) checkFresh(pool *poolState) *problem {
+func (c *chooser) checkFresh(pool *poolState) *diag.Problem {
 	if p := c.checkPool(pool); p != nil {
 		return p
 	}
@@ -38,22 +39,22 @@ func (c *chooser) checkFresh(pool *poolState) *problem {
 	return checkRestoring(pool)
 }
 
-func (c *chooser) checkFamily(pool *poolState) *problem {
+func (c *chooser) checkFamily(pool *poolState) *diag.Problem {
 	switch {
 	case c.family == AnyFamily:
 	case pool.Hosts != "" && !c.hostsHave(pool.Hosts, c.family):
-		return problemf(clusterv1.ReasonFamilyNotInPool, "The hosts of address pool %s have no %s addresses: %s", pool.Name, c.family, familyFix(c.family))
+		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "The hosts of address pool %s have no %s addresses: %s", pool.Name, c.family, familyFix(c.family))
 	case pool.Hosts == "" && pool.sizeOf(c.family) == 0:
-		return problemf(clusterv1.ReasonFamilyNotInPool, "Address pool %s has no %s addresses: %s", pool.Name, c.family, familyFix(c.family))
+		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "Address pool %s has no %s addresses: %s", pool.Name, c.family, familyFix(c.family))
 	}
 	return nil
 }
 
-func checkRestoring(pool *poolState) *problem {
+func checkRestoring(pool *poolState) *diag.Problem {
 	if !pool.Restoring {
 		return nil
 	}
-	return problemf(clusterv1.ReasonPending, "Address pool %s grants nothing new while the hub is restored: wait, or name the address that you had.", pool.Name)
+	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s grants nothing new while the hub is restored: wait, or name the address that you had.", pool.Name)
 }
 
 func familyFix(f Family) string {
@@ -61,7 +62,7 @@ func familyFix(f Family) string {
 }
 
 // tryJoin shares e, which others hold.
-func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *problem) {
+func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	foreign := slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
 	whose := "another tenant"
 	if !foreign {
@@ -69,17 +70,17 @@ func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *problem) {
 	}
 	switch {
 	case e.Phase == Moved:
-		return nil, problemf(clusterv1.ReasonAddressInUse, "The wanted address %s moved to another hub with its holder: want another, or have the hub's operator delete the Address %s once no other hub serves it.", e.Address, e.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s moved to another hub with its holder: want another, or have the hub's operator delete the Address %s once no other hub serves it.", e.Address, e.Name)
 	case e.Phase != Granted:
-		return nil, problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is still being released by %s: it is granted as soon as every proxy has stopped serving it.", e.Address, whose)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is still being released by %s: it is granted as soon as every proxy has stopped serving it.", e.Address, whose)
 	case e.Pool != pool.Name:
-		return nil, problemf(clusterv1.ReasonAddressInUse, "The wanted address %s was granted from pool %s before its range moved to pool %s, and nobody joins its holder: want another, or wait until it is released.", e.Address, e.Pool, pool.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s was granted from pool %s before its range moved to pool %s, and nobody joins its holder: want another, or wait until it is released.", e.Address, e.Pool, pool.Name)
 	case len(e.Holders) >= MaxHolders:
-		return nil, problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is shared by %d LoadBalancers already, which is the limit: want another.", e.Address, len(e.Holders))
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is shared by %d LoadBalancers already, which is the limit: want another.", e.Address, len(e.Holders))
 	case e.ProxyPool != c.ProxyPool:
-		return nil, problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is served by other proxies than those of the class: want another, or choose the other class.", e.Address)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is served by other proxies than those of the class: want another, or choose the other class.", e.Address)
 	case pool.Share == ShareNone || pool.Share != ShareAny && foreign:
-		return nil, problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is held by %s, and pool %s does not share it: want another, or none.", e.Address, whose, pool.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is held by %s, and pool %s does not share it: want another, or none.", e.Address, whose, pool.Name)
 	}
 	if p := c.checkPorts(e, c.Ports, 0); p != nil {
 		return nil, p
@@ -103,15 +104,15 @@ func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *problem) {
 
 // checkSettled says why it gets no port of e that it doesn't have yet: where tenants share addresses, proxies
 // may serve one still for another who gave it up, and whom e names no more.
-func (c *chooser) checkSettled(pool *poolState, e Entry) *problem {
+func (c *chooser) checkSettled(pool *poolState, e Entry) *diag.Problem {
 	if pool == nil || pool.Share != ShareAny || c.settled == nil || c.settled(e) {
 		return nil
 	}
-	return problemf(clusterv1.ReasonPending, "The address %s is shared, and proxies have yet to apply what others changed on it.", e.Address)
+	return diag.Problemf(clusterv1.ReasonPending, "The address %s is shared, and proxies have yet to apply what others changed on it.", e.Address)
 }
 
 // checkPorts says why it can't have the ports on e: others hold one, or its quota has no room for that many more.
-func (c *chooser) checkPorts(e Entry, ports []Port, more int) *problem {
+func (c *chooser) checkPorts(e Entry, ports []Port, more int) *diag.Problem {
 	for _, h := range e.Holders {
 		if h.Ref == c.Ref {
 			continue
@@ -121,7 +122,7 @@ func (c *chooser) checkPorts(e Entry, ports []Port, more int) *problem {
 			if h.Namespace == c.Namespace {
 				whose = "LoadBalancer " + h.Name
 			}
-			return problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s: use another port, or another address.", both[0], e.Address, whose)
+			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s: use another port, or another address.", both[0], e.Address, whose)
 		}
 	}
 	u := c.usageOf(c.Namespace)
@@ -135,7 +136,7 @@ func (c *chooser) checkPorts(e Entry, ports []Port, more int) *problem {
 type more struct{ addresses, grants int }
 
 // checkQuota says which bound that much more would break, beside what is claimed.
-func (c *chooser) checkQuota(pool *poolState, m more) *problem {
+func (c *chooser) checkQuota(pool *poolState, m more) *diag.Problem {
 	u, q := c.usageOf(c.Namespace), c.Owner.Quota
 	newLoadBalancer := 1
 	if len(c.allGranted) > 0 {
@@ -158,7 +159,7 @@ func (c *chooser) checkQuota(pool *poolState, m more) *problem {
 }
 
 // checkPerTenant leaves out the ports that go for those that come: they count again while they are being released.
-func (c *chooser) checkPerTenant(pool *poolState, grants int) *problem {
+func (c *chooser) checkPerTenant(pool *poolState, grants int) *diag.Problem {
 	u, what, releasing := c.usageOf(c.Namespace), "addresses", 0
 	held, moved := u.PerPool[pool.Name], u.moved.perPool[pool.Name]
 	if pool.ByPort {
@@ -167,15 +168,15 @@ func (c *chooser) checkPerTenant(pool *poolState, grants int) *problem {
 		releasing = u.Releasing
 	}
 	if grants > 0 && pool.PerTenant != Unbounded && held+moved+c.claimedOf[pool.Name]+grants-c.leaving[pool.Name] > pool.PerTenant {
-		return problemf(clusterv1.ReasonQuotaExceeded, "The namespace holds %d %s of pool %s%s, and may hold %d: delete a LoadBalancer, or ask the hub's operator for a larger perTenant on the pool%s.",
+		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The namespace holds %d %s of pool %s%s, and may hold %d: delete a LoadBalancer, or ask the hub's operator for a larger perTenant on the pool%s.",
 			held+moved, what, pool.Name, leftBehind(releasing, moved), pool.PerTenant, movedFix(moved))
 	}
 	return nil
 }
 
 // quotaProblem is that have, moved ones and more together are beyond the bound.
-func quotaProblem(what string, have, bound, releasing, moved, more int) *problem {
-	return problemf(clusterv1.ReasonQuotaExceeded, "The Tenant has %d %s%s, needs %d more and may have %d: delete a LoadBalancer, or ask the hub's operator for a larger spec.quota.%s%s.",
+func quotaProblem(what string, have, bound, releasing, moved, more int) *diag.Problem {
+	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The Tenant has %d %s%s, needs %d more and may have %d: delete a LoadBalancer, or ask the hub's operator for a larger spec.quota.%s%s.",
 		have+moved, strings.ToLower(what), leftBehind(releasing, moved), more, bound, what, movedFix(moved))
 }
 

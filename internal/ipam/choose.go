@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // MaxHolders of one address, and MaxPorts of one holder on it: an Address names no more.
@@ -13,13 +14,6 @@ const (
 	MaxHolders = 64
 	MaxPorts   = 100
 )
-
-// problem is why not; nil: nothing.
-type problem struct{ reason, message string }
-
-func problemf(reason, format string, args ...any) *problem {
-	return &problem{reason, fmt.Sprintf(format, args...)}
-}
 
 // chooser decides one LoadBalancer's addresses, a family at a time.
 type chooser struct {
@@ -35,10 +29,10 @@ type chooser struct {
 	claimed   int
 	claimedOf map[string]int
 	leaving   map[string]int // ports that it gives up for what it takes, by pool
-	note      *problem       // the first wish that is not fulfilled
+	note      *diag.Problem  // the first wish that is not fulfilled
 }
 
-func (c *chooser) remember(p *problem) {
+func (c *chooser) remember(p *diag.Problem) {
 	if c.note == nil {
 		c.note = p
 	}
@@ -51,7 +45,7 @@ func (c *chooser) claim(pool string, m more) {
 
 // one decides the address of one family: one step, or one for each port where these are granted by themselves. Without any it
 // has to wait, for the reason returned; with some, the reason says which wish is not fulfilled.
-func (c *chooser) one(f Family) ([]Step, *problem) {
+func (c *chooser) one(f Family) ([]Step, *diag.Problem) {
 	c.family = f
 	var granted []Entry
 	for _, e := range c.allGranted {
@@ -82,7 +76,7 @@ func (c *chooser) wishes() []netip.Addr {
 }
 
 // held is for a family of which it has an address.
-func (c *chooser) held(granted []Entry) ([]Step, *problem) {
+func (c *chooser) held(granted []Entry) ([]Step, *diag.Problem) {
 	wishes := c.wishes()
 	kept := granted[0]
 	for _, e := range granted {
@@ -91,7 +85,7 @@ func (c *chooser) held(granted []Entry) ([]Step, *problem) {
 			break
 		}
 	}
-	keep := func() ([]Step, *problem) {
+	keep := func() ([]Step, *diag.Problem) {
 		if kept.ByPort() {
 			return c.keepPorts(kept, granted)
 		}
@@ -107,7 +101,7 @@ func (c *chooser) held(granted []Entry) ([]Step, *problem) {
 	}
 	s, note := keep()
 	if note == nil {
-		note = problemf(refusal.reason, "%s Meanwhile the LoadBalancer keeps %s.", refusal.message, c.place(kept))
+		note = diag.Problemf(refusal.Reason, "%s Meanwhile the LoadBalancer keeps %s.", refusal.Message, c.place(kept))
 	}
 	return s, note
 }
@@ -128,12 +122,12 @@ func (c *chooser) place(e Entry) string {
 }
 
 // keep is for an address that stays: its ports may have changed.
-func (c *chooser) keep(e Entry) (Step, *problem) {
+func (c *chooser) keep(e Entry) (Step, *diag.Problem) {
 	s := Step{Keep, e}
 	if e.ByPort() {
 		return s, nil
 	}
-	var note *problem
+	var note *diag.Problem
 	holder, _ := e.Holder(c.Ref)
 	if !slices.Equal(holder.Ports, c.Ports) {
 		ports, p := c.portsOn(e, holder.Ports)
@@ -149,17 +143,17 @@ func (c *chooser) keep(e Entry) (Step, *problem) {
 }
 
 // checkProxies says that others than the class's proxies serve what is held.
-func (c *chooser) checkProxies(e Entry) *problem {
+func (c *chooser) checkProxies(e Entry) *diag.Problem {
 	if e.ProxyPool == c.ProxyPool {
 		return nil
 	}
-	return problemf(clusterv1.ReasonNotServed, "The class's proxies changed from pool %s to pool %s after %s was granted: change the class back, or delete the LoadBalancer and create it again.",
+	return diag.Problemf(clusterv1.ReasonNotServed, "The class's proxies changed from pool %s to pool %s after %s was granted: change the class back, or delete the LoadBalancer and create it again.",
 		e.ProxyPool, c.ProxyPool, e.What())
 }
 
 // portsOn returns which of its ports it gets on e, of which it has some already, and why not all. What
 // others hold costs those ports alone. Where the quota is too small it keeps what it has and still needs.
-func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *problem) {
+func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *diag.Problem) {
 	if p := c.checkFrozen(e.Pool); p != nil && len(intersect(has, c.Ports)) < len(has) {
 		return has, p // What it wants no more may be what runs: the proxies that serve it would have it adopted again.
 	}
@@ -208,8 +202,8 @@ func portsOf(r Ref, entries []Entry) []Port {
 }
 
 // tryWishes tries what is wanted by name; neither action nor reason: nothing is.
-func (c *chooser) tryWishes() ([]Step, *problem) {
-	var first *problem
+func (c *chooser) tryWishes() ([]Step, *diag.Problem) {
+	var first *diag.Problem
 	for _, want := range c.wishes() {
 		s, p := c.tryWish(want.Unmap())
 		if p == nil {
@@ -222,7 +216,7 @@ func (c *chooser) tryWishes() ([]Step, *problem) {
 	return nil, first
 }
 
-func (c *chooser) tryWish(want netip.Addr) ([]Step, *problem) {
+func (c *chooser) tryWish(want netip.Addr) ([]Step, *diag.Problem) {
 	for _, e := range c.allReleasing {
 		if e.Address == want {
 			if s := c.tryReturn(e); len(s) > 0 {
@@ -235,13 +229,13 @@ func (c *chooser) tryWish(want netip.Addr) ([]Step, *problem) {
 		return c.freshPorts(hosts, true) // no choice: all hosts' addresses are granted together
 	}
 	if pool == nil || !slices.Contains(c.Pools, pool.Name) {
-		return nil, problemf(clusterv1.ReasonAddressNotInPool, "The wanted address %s is in none of the address pools that the LoadBalancer may use (%s): want another, or none.", want, list(c.Pools))
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The wanted address %s is in none of the address pools that the LoadBalancer may use (%s): want another, or none.", want, list(c.Pools))
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
 	if c.Owner.Tenant != "" && !pool.Requestable && !pool.Restoring {
-		return nil, problemf(clusterv1.ReasonAddressNotRequestable, "Pool %s does not let tenants choose addresses: leave %s out, or ask the hub's operator to set requestable on the pool.", pool.Name, want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Pool %s does not let tenants choose addresses: leave %s out, or ask the hub's operator to set requestable on the pool.", pool.Name, want)
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)
@@ -250,7 +244,7 @@ func (c *chooser) tryWish(want netip.Addr) ([]Step, *problem) {
 		return c.tryJoin(pool, e)
 	}
 	if c.isHeld(want) {
-		return nil, problemf(clusterv1.ReasonAddressInUse, "Ports of the wanted address %s are held by others: want another, or none.", want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "Ports of the wanted address %s are held by others: want another, or none.", want)
 	}
 	if p := c.checkQuota(pool, more{1, 1}); p != nil {
 		return nil, p
@@ -290,14 +284,14 @@ func (c *chooser) tryReturn(e Entry) []Step {
 }
 
 // fresh gives the lowest free address of the first pool that has one; IPv4 first where either family will do.
-func (c *chooser) fresh() ([]Step, *problem) {
+func (c *chooser) fresh() ([]Step, *diag.Problem) {
 	if len(c.Pools) == 0 {
-		return nil, problemf(clusterv1.ReasonPoolNotFound, "The class names no address pools: the hub's operator adds some to its addressPools.")
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "The class names no address pools: the hub's operator adds some to its addressPools.")
 	}
-	var best *problem
+	var best *diag.Problem
 	for _, name := range c.Pools {
 		pool := c.pools[name]
-		p := problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist: the hub's operator creates it, or mends the class.", name)
+		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist: the hub's operator creates it, or mends the class.", name)
 		switch {
 		case pool != nil && pool.ByPort:
 			var s []Step
@@ -315,15 +309,15 @@ func (c *chooser) fresh() ([]Step, *problem) {
 			}
 			p = c.exhausted(pool)
 		}
-		if best == nil || rank(p.reason) > rank(best.reason) {
+		if best == nil || rank(p.Reason) > rank(best.Reason) {
 			best = p
 		}
 	}
 	switch {
-	case best.reason == clusterv1.ReasonPoolNotAllowed && c.Owner.Tenant == "":
-		best = problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s belongs to no Tenant and no address pool of the class (%s) names it: the hub's operator sets use.namespaceSelector on a pool.", c.Namespace, list(c.Pools))
-	case best.reason == clusterv1.ReasonFamilyNotInPool && len(c.Pools) > 1:
-		best = problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses: %s", list(c.Pools), c.family, familyFix(c.family))
+	case best.Reason == clusterv1.ReasonPoolNotAllowed && c.Owner.Tenant == "":
+		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s belongs to no Tenant and no address pool of the class (%s) names it: the hub's operator sets use.namespaceSelector on a pool.", c.Namespace, list(c.Pools))
+	case best.Reason == clusterv1.ReasonFamilyNotInPool && len(c.Pools) > 1:
+		best = diag.Problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses: %s", list(c.Pools), c.family, familyFix(c.family))
 	}
 	return nil, best
 }
@@ -335,7 +329,7 @@ func (c *chooser) create(pool *poolState, a netip.Addr) []Step {
 	}}}
 }
 
-func (c *chooser) exhausted(pool *poolState) *problem {
+func (c *chooser) exhausted(pool *poolState) *diag.Problem {
 	what := "address"
 	if c.family != AnyFamily {
 		what = string(c.family) + " address"
@@ -344,7 +338,7 @@ func (c *chooser) exhausted(pool *poolState) *problem {
 	if n := c.CountsOf(pool.Name).Releasing; n > 0 {
 		releasing = fmt.Sprintf(" (%d are being released)", n)
 	}
-	return problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s: delete a LoadBalancer, or ask the hub's operator to extend the pool. An address is granted as soon as one is free.", pool.Name, what, releasing)
+	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s: delete a LoadBalancer, or ask the hub's operator to extend the pool. An address is granted as soon as one is free.", pool.Name, what, releasing)
 }
 
 // rank says which of several pools' reasons helps most: the one that is nearest to a grant.

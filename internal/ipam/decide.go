@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // Action is what is to be done to the ledger.
@@ -72,12 +73,12 @@ func (l *Ledger) Decide(n Needs, settled func(Entry) bool) Decision {
 		families = []Family{AnyFamily}
 	}
 	if p := strayWish(n.Wanted, families); p != nil && len(granted) == 0 {
-		return Decision{Reason: p.reason, Message: p.message}
+		return Decision{Reason: p.Reason, Message: p.Message}
 	} else if p != nil {
 		c.note = p
 	}
 	d := Decision{}
-	var missing *problem
+	var missing *diag.Problem
 	families, gone := c.present(families)
 	for _, f := range append(families, gone...) {
 		if slices.Contains(gone, f) {
@@ -91,14 +92,14 @@ func (l *Ledger) Decide(n Needs, settled func(Entry) bool) Decision {
 		case len(s) > 0:
 			d.Steps = append(d.Steps, s...)
 			c.remember(p)
-		case missing == nil || missing.reason == clusterv1.ReasonFamilyNotInPool && !n.Required:
+		case missing == nil || missing.Reason == clusterv1.ReasonFamilyNotInPool && !n.Required:
 			missing = p
 		}
 	}
 	if missing != nil && (n.Required || len(d.Steps) == 0) {
 		return c.wanting(d, missing)
 	}
-	if missing != nil && missing.reason != clusterv1.ReasonFamilyNotInPool {
+	if missing != nil && missing.Reason != clusterv1.ReasonFamilyNotInPool {
 		c.remember(missing)
 	}
 	d.Surplus = c.given(without(granted, d.Steps))
@@ -127,12 +128,12 @@ func (c *chooser) present(families []Family) (present, gone []Family) {
 }
 
 // wanting is the decision where a family can't be had that must be: what is held stays, and nothing else is granted.
-func (c *chooser) wanting(d Decision, missing *problem) Decision {
+func (c *chooser) wanting(d Decision, missing *diag.Problem) Decision {
 	d.Steps = slices.DeleteFunc(d.Steps, func(s Step) bool {
 		return !slices.ContainsFunc(c.allGranted, func(e Entry) bool { return e.Name == s.Entry.Name })
 	})
 	if len(c.allGranted) == 0 {
-		return Decision{Reason: missing.reason, Message: missing.message}
+		return Decision{Reason: missing.Reason, Message: missing.Message}
 	}
 	for _, e := range without(c.allGranted, d.Steps) {
 		s, p := c.keep(e)
@@ -145,23 +146,23 @@ func (c *chooser) wanting(d Decision, missing *problem) Decision {
 			names = append(names, name)
 		}
 	}
-	c.note = problemf(missing.reason, "%s Meanwhile the LoadBalancer keeps %s.", missing.message, list(names))
+	c.note = diag.Problemf(missing.Reason, "%s Meanwhile the LoadBalancer keeps %s.", missing.Message, list(names))
 	d.Short = true
 	return c.noted(d)
 }
 
 func (c *chooser) noted(d Decision) Decision {
 	if c.note != nil {
-		d.Reason, d.Message = c.note.reason, c.note.message
+		d.Reason, d.Message = c.note.Reason, c.note.Message
 	}
 	return d
 }
 
 // strayWish says which wanted address is of none of the families.
-func strayWish(wanted []netip.Addr, families []Family) *problem {
+func strayWish(wanted []netip.Addr, families []Family) *diag.Problem {
 	for _, a := range wanted {
 		if !slices.ContainsFunc(families, func(f Family) bool { return f.Has(a) }) {
-			return problemf(clusterv1.ReasonInvalid, "The wanted address %s is of family %s, which the LoadBalancer's families leave out: add it to ipFamilies, or want another address.", a, FamilyOf(a))
+			return diag.Problemf(clusterv1.ReasonInvalid, "The wanted address %s is of family %s, which the LoadBalancer's families leave out: add it to ipFamilies, or want another address.", a, FamilyOf(a))
 		}
 	}
 	return nil

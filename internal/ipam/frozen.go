@@ -2,14 +2,13 @@ package ipam
 
 import (
 	"slices"
-)
 
-// Frozen is why a pool gives nothing that isn't in the ledger: what is served may not all be there.
-type Frozen struct{ Reason, Message string }
+	"fairlead.dev/fairlead/internal/diag"
+)
 
 // SetFrozen replaces the pools that are frozen. From them nobody gets an address or a port that the ledger doesn't give
 // it already, and nobody loses one.
-func (l *Ledger) SetFrozen(pools map[string]Frozen) { l.frozen = pools }
+func (l *Ledger) SetFrozen(pools map[string]diag.Problem) { l.frozen = pools }
 
 // PoolsServedBy returns the pools of which proxies of a pool of proxies serve addresses.
 func (l *Ledger) PoolsServedBy(proxyPool string) []string {
@@ -75,9 +74,9 @@ type Claim struct {
 }
 
 // checkFrozen says why the pool gives nothing new now; nil: it does.
-func (l *Ledger) checkFrozen(pool string) *problem {
+func (l *Ledger) checkFrozen(pool string) *diag.Problem {
 	if f, frozen := l.frozen[pool]; frozen {
-		return &problem{f.Reason, f.Message}
+		return new(f)
 	}
 	return nil
 }

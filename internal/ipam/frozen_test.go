@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/diag"
 	"pgregory.net/rapid"
 )
 
@@ -16,7 +17,7 @@ func TestWhileFrozenNothingNewIsGranted(t *testing.T) {
 	going := do(l, decide(l, needs("a", "going", 80)))
 	going.Entry.Phase = Releasing
 	l.Set(going.Entry)
-	l.SetFrozen(map[string]Frozen{"public": {"HubChanged", "why"}})
+	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 
 	more := needs("a", "held", 80, 81)
 	wish := needs("b", "wish", 80)
@@ -54,7 +55,7 @@ func TestWhileFrozenSurplusStays(t *testing.T) {
 	for i, a := range []string{"192.0.2.1", "192.0.2.2"} {
 		l.Set(Entry{Name: a, Address: netip.MustParseAddr(a), Pool: "public", ProxyPool: "edge", Phase: Granted, Created: pool(t, "", i+1).Created, Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}}})
 	}
-	l.SetFrozen(map[string]Frozen{"public": {"HubChanged", "why"}})
+	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 	if d := l.Decide(needs("a", "x", 80), nil); len(d.Surplus) != 0 {
 		t.Errorf("given up: %v", d.Surplus)
 	}
@@ -84,7 +85,7 @@ func TestFrozenLedgerOnlyKeeps(t *testing.T) {
 		for range rapid.IntRange(0, 6).Draw(t, "before") {
 			do(l, decide(l, draw()))
 		}
-		l.SetFrozen(map[string]Frozen{"public": {"HubChanged", "why"}})
+		l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 		for range 8 {
 			n := draw()
 			before := map[string]Entry{}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // Ledger is an index over the Addresses. It is not safe for concurrent use.
@@ -17,7 +19,7 @@ type Ledger struct {
 	byHolder  map[Ref]map[string]struct{}
 	usage     map[string]*Usage
 	pools     map[string]*poolState
-	frozen    map[string]Frozen
+	frozen    map[string]diag.Problem
 	hosts     map[string][]netip.Addr // own addresses, by pool of proxies
 	away      map[string][]netip.Addr // those of hosts that can't serve now
 }

@@ -1,14 +1,13 @@
 package ipam
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"net/netip"
 	"slices"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // SetHosts replaces the own addresses of the proxies' hosts, by pool of proxies. Away are those of hosts that can't serve now, and may again.
@@ -84,7 +83,7 @@ func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 
 // freshPorts grants all ports together on the first address of the pool where nobody else has one of them. What is
 // asked for by name is granted while the hub is restored too.
-func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *problem) {
+func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *diag.Problem) {
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
@@ -106,7 +105,7 @@ func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *problem) {
 	}
 	if at, ok := c.firstWith(pool); ok {
 		s, p := c.portsAt(pool, at)
-		if p != nil && p.reason == clusterv1.ReasonQuotaExceeded {
+		if p != nil && p.Reason == clusterv1.ReasonQuotaExceeded {
 			if had := c.hadPorts(pool); len(had) > 0 {
 				return had, nil
 			}
@@ -120,7 +119,7 @@ func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *problem) {
 	if len(ranges) == 1 && ranges[0].Size() == 1 {
 		return c.portsAt(pool, ranges[0].First)
 	}
-	return nil, problemf(clusterv1.ReasonPortInUse, "Others hold %s on each address of address pool %s: use other ports, or ask the hub's operator to extend the pool. They are granted as soon as they are free on one address.", portList(c.Ports), pool.Name)
+	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Others hold %s on each address of address pool %s: use other ports, or ask the hub's operator to extend the pool. They are granted as soon as they are free on one address.", portList(c.Ports), pool.Name)
 }
 
 // firstWith is the first address of the pool on which it can have all ports.
@@ -185,17 +184,14 @@ func portList(ports []Port) string {
 	for _, p := range ports {
 		names = append(names, p.String())
 	}
-	if len(names) > 3 {
-		names = append(names[:3], fmt.Sprintf("%d more", len(names)-3))
-	}
 	if len(ports) == 1 {
 		return "port " + names[0]
 	}
-	return "one of the ports " + strings.Join(names, ", ")
+	return "one of the ports " + diag.List(names, 3)
 }
 
 // portsAt grants all ports at one address, or none.
-func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *problem) {
+func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *diag.Problem) {
 	var steps []Step
 	for _, p := range c.Ports {
 		s, why := c.port(pool, at, p)
@@ -229,7 +225,7 @@ func (c *chooser) moreFor(pool *poolState, at netip.Addr, steps []Step) (m more)
 }
 
 // port says what is to be done for it to have a port at an address of the pool, or why it can't.
-func (c *chooser) port(pool *poolState, at netip.Addr, p Port) (Step, *problem) {
+func (c *chooser) port(pool *poolState, at netip.Addr, p Port) (Step, *diag.Problem) {
 	w := What{at, pool.Hosts, p}
 	e, held := c.entries[c.byPort[w]]
 	switch ok := c.available(pool, at, p); {
@@ -242,20 +238,20 @@ func (c *chooser) port(pool *poolState, at netip.Addr, p Port) (Step, *problem) 
 		return Step{Change, e}, nil
 	}
 	if pool.Hosts != "" && !pool.HostPorts.Contains(p.Number) {
-		return Step{}, problemf(clusterv1.ReasonPortNotPermitted, "Port %s can't be had from address pool %s, which gives the ports %s of the proxies' hosts: use one of those, or another pool.", p, pool.Name, pool.HostPorts)
+		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted, "Port %s can't be had from address pool %s, which gives the ports %s of the proxies' hosts: use one of those, or another pool.", p, pool.Name, pool.HostPorts)
 	}
 	if whole, ok := c.At(at); ok {
-		return Step{}, problemf(clusterv1.ReasonAddressInUse, "The address %s is held as a whole by %s: want another, or none.", at, c.whose(whole))
+		return Step{}, diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is held as a whole by %s: want another, or none.", at, c.whose(whole))
 	}
 	switch {
 	case e.Phase == Moved:
-		return Step{}, problemf(clusterv1.ReasonPortInUse, "%s moved to another hub with its holder: use another, or have the hub's operator delete the Address %s once no other hub serves it.", capital(w.String()), e.Name)
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s moved to another hub with its holder: use another, or have the hub's operator delete the Address %s once no other hub serves it.", diag.Capitalize(w.String()), e.Name)
 	case e.Phase == Releasing:
-		return Step{}, problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s: it is granted as soon as every proxy has stopped serving it.", capital(w.String()), c.whose(e))
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s: it is granted as soon as every proxy has stopped serving it.", diag.Capitalize(w.String()), c.whose(e))
 	case pool.Hosts != "":
-		return Step{}, problemf(clusterv1.ReasonPortInUse, "%s is held by %s: use another port.", capital(w.String()), c.whose(e))
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s: use another port.", diag.Capitalize(w.String()), c.whose(e))
 	}
-	return Step{}, problemf(clusterv1.ReasonPortInUse, "%s is held by %s: use another port, or another address.", capital(w.String()), c.whose(e))
+	return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s: use another port, or another address.", diag.Capitalize(w.String()), c.whose(e))
 }
 
 // available says that it has a port at an address of the pool, or can have it, bounds aside.
@@ -272,8 +268,6 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	return mine && (e.Phase == Granted || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
 }
 
-func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
-
 // whose says who holds an entry, and names nothing of another tenant.
 func (c *chooser) whose(e Entry) string {
 	for _, h := range e.Holders {
@@ -286,7 +280,7 @@ func (c *chooser) whose(e Entry) string {
 
 // keepPorts is for a LoadBalancer that has ports of an address: it keeps those that it still asks for, and gets the others
 // that it can have there. Where it can have none of those that it asks for, it moves.
-func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *problem) {
+func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *diag.Problem) {
 	pool := c.pools[kept.Pool]
 	steps, all := []Step(nil), []Step(nil)
 	has := map[Port]bool{}
@@ -317,7 +311,7 @@ func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *problem) {
 	if len(steps) > 0 {
 		return steps, note
 	}
-	if note != nil && taken(note.reason) && len(c.wishes()) == 0 {
+	if note != nil && taken(note.Reason) && len(c.wishes()) == 0 {
 		if s, p := c.fresh(); p == nil {
 			return s, nil
 		}
@@ -327,9 +321,9 @@ func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *problem) {
 }
 
 // otherPorts are those that it can have beside those that it has at an address, and why not all.
-func (c *chooser) otherPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, note *problem) {
+func (c *chooser) otherPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, note *diag.Problem) {
 	if pool == nil {
-		return nil, problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist any more: the hub's operator creates it, or delete the LoadBalancer and create it again.", kept.Pool)
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist any more: the hub's operator creates it, or delete the LoadBalancer and create it again.", kept.Pool)
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p

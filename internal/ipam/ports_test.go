@@ -10,6 +10,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 func byPort(t testing.TB, ranges ...string) Pool {
@@ -388,7 +389,7 @@ func TestWhileFrozenPortsStay(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/30")})
 	grantAll(l, needs("a", "x", 80, 81))
-	l.SetFrozen(map[string]Frozen{"public": {clusterv1.ReasonHubChanged, "the hub has changed"}})
+	l.SetFrozen(map[string]diag.Problem{"public": {Reason: clusterv1.ReasonHubChanged, Message: "the hub has changed"}})
 	if d := grantAll(l, needs("a", "x", 81, 82)); names(d) != "192.0.2.0.tcp.80 192.0.2.0.tcp.81" || len(d.Surplus) > 0 || d.Reason != clusterv1.ReasonHubChanged {
 		t.Fatalf("%+v", d)
 	}

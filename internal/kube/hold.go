@@ -3,7 +3,6 @@ package kube
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -65,12 +64,4 @@ func Fence(ctx context.Context, c client.Client, p *v1alpha1.Proxy, f v1alpha1.F
 		return false, fmt.Errorf("fencing proxy %s: %w", p.Name, err)
 	}
 	return true, nil
-}
-
-// Some names at most three of many.
-func Some(names []string) string {
-	if len(names) > 3 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:3], ", "), len(names)-3)
-	}
-	return strings.Join(names, ", ")
 }

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/backend/service"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -128,9 +129,9 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 	}
 	switch degraded := all[contract.ConditionDegraded]; {
 	case late != "":
-		out.Lack = &service.Lack{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
+		out.Lack = &diag.Problem{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
 	case degraded.Status == metav1.ConditionTrue:
-		out.Lack = &service.Lack{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s says %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
+		out.Lack = &diag.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s says %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
 	}
 	return out
 }

@@ -1,13 +1,13 @@
 package service
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
@@ -16,13 +16,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Lack is what a LoadBalancer is served without: a reason and a message.
-type Lack struct{ Reason, Message string }
-
 // slices are the EndpointSlices that a Service has to have: one for each TargetGroup and family of the Service that has endpoints.
 // A group has at most 100 targets, each with one address a family, and targets don't move between groups: so an endpoint stays in
 // its slice. lack says what is amiss; nil: nothing.
-func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, lack *Lack) {
+func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, lack *diag.Problem) {
 	groups := slices.Clone(w.Groups)
 	slices.SortFunc(groups, func(a, b v1alpha1.TargetGroup) int { return strings.Compare(a.Name, b.Name) })
 	members := map[discoveryv1.AddressType][]lb.Member{}
@@ -32,7 +29,7 @@ func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, la
 		members[discoveryv1.AddressTypeIPv4] = append(members[discoveryv1.AddressTypeIPv4], e.IPv4...)
 		members[discoveryv1.AddressTypeIPv6] = append(members[discoveryv1.AddressTypeIPv6], e.IPv6...)
 		if len(e.Problems) > 0 && lack == nil {
-			lack = &Lack{e.Problems[0].Reason, fmt.Sprintf("TargetGroup %s: %s", groups[i].Name, e.Problems[0].Message)}
+			lack = diag.Problemf(e.Problems[0].Reason, "TargetGroup %s: %s", groups[i].Name, e.Problems[0].Message)
 			fix = lack.Message // why there may be none
 		}
 	}
@@ -41,7 +38,7 @@ func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, la
 		made, active := w.ofFamily(s, kind, members[kind])
 		out = append(out, made...)
 		if !active {
-			lack = &Lack{clusterv1.ReasonNoActiveTargets, fmt.Sprintf("no target takes new connections over %s: %s", family, fix)}
+			lack = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target takes new connections over %s: %s", family, fix)
 		}
 	}
 	return out, lack

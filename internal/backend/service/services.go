@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/translate"
@@ -91,7 +92,7 @@ func (s *Services) Ensure(ctx context.Context, w Wanted) (State, error) {
 	out := read(have)
 	out.Lack = lack
 	if missed := unmet(w.LoadBalancer.Spec.Addresses, out.Addresses); missed != "" && len(out.Addresses) > 0 && lack == nil {
-		out.Lack = &Lack{clusterv1.ReasonAddressNotRequestable, fmt.Sprintf("%s is wanted, and the hub's implementation of Services gave another: leave the wish out", missed)}
+		out.Lack = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "%s is wanted, and the hub's implementation of Services gave another: leave the wish out", missed)
 	}
 	if len(out.Addresses) == 0 {
 		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("Service %s/%s of the hub has no address yet: wait, or see its events and the hub's implementation of Services", have.Namespace, have.Name)

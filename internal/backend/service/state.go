@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/diag"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -23,7 +24,7 @@ type State struct {
 	// Ports that the implementation can't serve.
 	Ports []clusterv1.PortStatus
 	// Lack is what it is served without; nil: nothing.
-	Lack *Lack
+	Lack *diag.Problem
 	// Again is when to look again though nothing is heard; 0: something will be.
 	Again time.Duration
 }

@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -125,7 +126,7 @@ func TestFieldsOfALoadBalancer(t *testing.T) {
 }
 
 // endpointsOf says what the slices of a dual stack Service have, a slice each, as "group family: address ready,serving,terminating …".
-func endpointsOf(w Wanted) (string, *Lack) {
+func endpointsOf(w Wanted) (string, *diag.Problem) {
 	s := w.into(&corev1.Service{})
 	s.UID, s.Spec.IPFamilies = "s-1", []corev1.IPFamily{"IPv4", "IPv6"}
 	made, lack := w.slices(s)

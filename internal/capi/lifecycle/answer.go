@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 )
 
 // Where somebody else manages a load balancer, a Machine's annotations carry the question and the answer, a pair for each
@@ -64,7 +65,7 @@ func Answered(annotations map[string]string, loadBalancer, by string, draining b
 		}
 		s.Waits = "its Machine has no annotation " + AnswerPrefix + loadBalancer + ": " + string(AnswerGone) + " yet"
 		if asked == v1alpha1.TargetDraining && answer != "" {
-			s.Waits += ", but " + short(annotations[AnswerPrefix+loadBalancer])
+			s.Waits += ", but " + diag.Truncate(annotations[AnswerPrefix+loadBalancer], 200)
 		}
 		return s
 	}
@@ -75,16 +76,8 @@ func Answered(annotations map[string]string, loadBalancer, by string, draining b
 	case answer == AnswerUnhealthy, answer == AnswerGone:
 		s.Live, s.Unhealthy, s.Why = 1, 1, string(answer)
 		if text != "" {
-			s.Why = short(text)
+			s.Why = diag.Truncate(text, 200)
 		}
-	}
-	return s
-}
-
-// short bounds what others write.
-func short(s string) string {
-	if len(s) > 200 {
-		return strings.ToValidUTF8(s[:200], "") + "…"
 	}
 	return s
 }

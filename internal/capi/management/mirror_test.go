@@ -7,6 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -158,11 +159,11 @@ func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	l.Status, l.Generation = s, 5
-	s = Status(l, have, false, "", &Problem{"HubUnreachable", "it is away"})
+	s = Status(l, have, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "it is away"})
 	if c := meta.FindStatusCondition(s.Conditions, "Mirrored"); generation(s, "Programmed") != 4 || c.Status != metav1.ConditionFalse || c.Message != "It is away." || len(s.Addresses) != 1 {
 		t.Errorf("%+v", s)
 	}
-	s = Status(l, nil, false, "", &Problem{"HubUnreachable", "it is away"})
+	s = Status(l, nil, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "it is away"})
 	if len(s.Addresses) != 1 {
 		t.Errorf("a hub that can't be asked takes away %+v", s)
 	}

@@ -1,18 +1,15 @@
 package management
 
 import (
-	"strings"
-
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
-
-// Problem is why the hub hasn't got a LoadBalancer as it stands here: a reason of the API, cause and fix.
-type Problem struct{ Reason, Message string }
 
 // told are the conditions that are the hub's.
 var told = []string{
@@ -21,11 +18,11 @@ var told = []string{
 
 // Status is what a LoadBalancer is to say, on top of what others wrote there. have is the hub's, nil if it has none; same says that
 // it is as it stands here: what the hub says of another generation is shown, and not taken for a word on this one. where names it.
-func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *Problem) clusterv1.LoadBalancerStatus {
+func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	s.TargetKind = "Machine." + clusterv1.GroupVersion.Group
 	if selector, err := lifecycle.Selector(l); err == nil { // else the controller of members says so
-		s.TargetSelector = cut(selector.String(), 4000)
+		s.TargetSelector = diag.Truncate(selector.String(), 4000)
 	}
 	if have != nil && have.DeletionTimestamp == nil {
 		s.Addresses, s.Ports = have.Status.Addresses, have.Status.Ports
@@ -52,7 +49,7 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *P
 	}
 	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "It is " + where + ".", ObservedGeneration: l.Generation}
 	if problem != nil {
-		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, cut(sentence(problem.Message), 1000)
+		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message)
 	}
 	meta.SetStatusCondition(&s.Conditions, m)
 	return s
@@ -61,9 +58,7 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *P
 // StandsStill are the conditions of a LoadBalancer while nothing of it is mirrored, for that reason.
 func StandsStill(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
 	s := *l.Status.DeepCopy()
-	meta.SetStatusCondition(&s.Conditions, metav1.Condition{
-		Type: clusterv1.ConditionMirrored, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonStandsStill, Message: cut(sentence(why), 1000), ObservedGeneration: l.Generation,
-	})
+	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonStandsStill, diag.Sentence(why))
 	return s.Conditions
 }
 
@@ -94,18 +89,4 @@ func Served(have *clusterv1.LoadBalancer) bool {
 	}
 	c := meta.FindStatusCondition(have.Status.Conditions, clusterv1.ConditionProgrammed)
 	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == have.Generation
-}
-
-func cut(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
-
-func sentence(s string) string {
-	if s == "" {
-		return ""
-	}
-	return strings.TrimSuffix(strings.ToUpper(s[:1])+s[1:], ".") + "."
 }

@@ -7,11 +7,12 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
 // Frozen says why an AddressPool grants nothing new and frees nothing now; false: it does.
-func (k *Keeper) Frozen(pool string) (ipam.Frozen, bool) {
+func (k *Keeper) Frozen(pool string) (diag.Problem, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	f, ok := k.frozen()[pool]
@@ -42,7 +43,7 @@ func (k *Keeper) freeze() {
 	k.ledger.SetFrozen(f)
 }
 
-func (k *Keeper) frozen() map[string]ipam.Frozen {
+func (k *Keeper) frozen() map[string]diag.Problem {
 	if k.Trouble == nil {
 		return nil
 	}
@@ -51,17 +52,17 @@ func (k *Keeper) frozen() map[string]ipam.Frozen {
 	if t.None() && !t.Mute {
 		return nil
 	}
-	out := map[string]ipam.Frozen{}
+	out := map[string]diag.Problem{}
 	if t.Mute {
 		for _, pool := range k.ledger.Restoring() {
-			out[pool] = ipam.Frozen{Reason: clusterv1.ReasonPending, Message: ack.MuteWait}
+			out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.MuteWait}
 		}
 	}
 	for pool := range k.concerned(t.Unseen) {
-		out[pool] = ipam.Frozen{Reason: clusterv1.ReasonPending, Message: ack.UnseenWait}
+		out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.UnseenWait}
 	}
 	for pool := range k.concerned(t.Frozen) {
-		out[pool] = ipam.Frozen{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenWait}
+		out[pool] = diag.Problem{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenWait}
 	}
 	return out
 }

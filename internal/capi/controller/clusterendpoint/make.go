@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -32,10 +33,10 @@ func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, nam
 	}
 	switch {
 	case f.refused != "":
-		r.tell(c, "Warning", EventNotMade, sentence(f.refused))
+		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.refused))
 		return nil
 	case f.foreign != "":
-		r.tell(c, "Warning", EventNotMade, sentence(f.foreign+": name another one in the annotation loadbalancer.cluster.x-k8s.io/name"))
+		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.foreign+": name another one in the annotation loadbalancer.cluster.x-k8s.io/name"))
 		return nil
 	case f.exists:
 		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -196,7 +197,7 @@ func (f *fronts) published(l *clusterv1.LoadBalancer, now rules.HostPort, p rule
 		return metav1.Condition{Status: status, Reason: reason, Message: message}
 	}
 	no := func(reason, message string) metav1.Condition {
-		return said(metav1.ConditionFalse, reason, sentence(message))
+		return said(metav1.ConditionFalse, reason, diag.Sentence(message))
 	}
 	at := slices.IndexFunc(p.Problems, func(x rules.Problem) bool {
 		return x.Of == rules.FromLoadBalancer && x.Reason == rules.ReasonEndpointConflict || x.Of == "" && x.Reason == rules.ReasonEndpointIncomplete

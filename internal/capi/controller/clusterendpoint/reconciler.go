@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/contract"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -251,32 +252,24 @@ func judge(e *clusterv1.ClusterEndpoint, at services, now rules.HostPort, p rule
 	})
 	switch {
 	case of.Same(now) && of.Generated && legacy >= 0:
-		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonLegacyEndpoint, sentence(p.Problems[legacy].Message)
+		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonLegacyEndpoint, diag.Sentence(p.Problems[legacy].Message)
 	case of.Same(now) && of.Lacks == nil:
 		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonSurfaced, at[e.Name].note
 	case !of.Generated && p.Primary != "" && p.Primary != e.Name:
 		out.Reason, out.Message = clusterv1.ReasonNotPrimary, fmt.Sprintf("ClusterEndpoint %s is primary.", p.Primary)
 	case len(mine) > 0:
-		out.Reason, out.Message = mine[0].Reason, sentence(mine[0].Message)
+		out.Reason, out.Message = mine[0].Reason, diag.Sentence(mine[0].Message)
 	case of.Lacks != nil && p.Primary == e.Name:
-		out.Reason, out.Message = of.Lacks.Reason, sentence(of.Lacks.Message)
+		out.Reason, out.Message = of.Lacks.Reason, diag.Sentence(of.Lacks.Message)
 		if now.Whole() {
 			out.Message += fmt.Sprintf(" The Cluster keeps %s.", now)
 		}
 	case p.Waits != "":
-		out.Reason, out.Message = clusterv1.ReasonPending, sentence(p.Waits)
+		out.Reason, out.Message = clusterv1.ReasonPending, diag.Sentence(p.Waits)
 	default:
 		out.Reason, out.Message = clusterv1.ReasonPending, "The Cluster's endpoint is to come."
 	}
 	return out
-}
-
-// sentence makes one of a message that begins with a small letter and ends without a stop.
-func sentence(s string) string {
-	if s[0] >= 'a' && s[0] <= 'z' {
-		s = string(s[0]-'a'+'A') + s[1:]
-	}
-	return s + "."
 }
 
 // say writes where each one's Service is reached, and its conditions. What is said no more is taken away.

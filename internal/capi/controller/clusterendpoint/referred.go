@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
+	"fairlead.dev/fairlead/internal/diag"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -79,7 +80,7 @@ func (r *Reconciler) judgeTold(infra referred, now rules.HostPort, p rules.Plan)
 	case infra.object == nil:
 		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("%s %s is to be told, and isn't there, or %s may not read it: create it, or apply %s.", infra.kind.Kind, infra.name, r.Who.Name, r.Who.Rights)
 	case at >= 0:
-		out.Reason, out.Message = p.Problems[at].Reason, sentence(p.Problems[at].Message)
+		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
 		if push.Policy == rules.Competes {
 			return out, 0 // that won't change
 		}

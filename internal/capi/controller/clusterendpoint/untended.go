@@ -7,6 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -34,9 +35,7 @@ func (r *Reconciler) Untended(ctx context.Context, reason, message string) error
 		case l.DeletionTimestamp != nil, said != nil && said.Status == metav1.ConditionTrue:
 			continue
 		case l.Spec.Role == clusterv1.RoleControlPlane && lifecycle.ClusterName(l) != "", l.Spec.Role == "" && named[client.ObjectKeyFromObject(l)]:
-			meta.SetStatusCondition(&next.Status.Conditions, metav1.Condition{
-				Type: clusterv1.ConditionEndpointPublished, Status: metav1.ConditionUnknown, Reason: reason, Message: message, ObservedGeneration: l.Generation,
-			})
+			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionEndpointPublished, metav1.ConditionUnknown, reason, message)
 		default:
 			meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		}

@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -73,11 +74,11 @@ func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
 }
 
 // unread is why none of a kind can be read; a problem's reason, cause and fix.
-func (r *Reconciler) unread(kind rules.Kind) *problem {
+func (r *Reconciler) unread(kind rules.Kind) *diag.Problem {
 	if kind == rules.Nodes {
-		return &problem{clusterv1.ReasonForbidden, fmt.Sprintf("%s may not read Nodes: apply %s", r.who().Name, r.rights(kind))}
+		return diag.Problemf(clusterv1.ReasonForbidden, "%s may not read Nodes: apply %s", r.who().Name, r.rights(kind))
 	}
-	return &problem{clusterv1.ReasonNotInstalled, fmt.Sprintf("no Machines are served here, or %s may not read them: install Cluster API, and apply %s", r.who().Name, r.rights(kind))}
+	return diag.Problemf(clusterv1.ReasonNotInstalled, "no Machines are served here, or %s may not read them: install Cluster API, and apply %s", r.who().Name, r.rights(kind))
 }
 
 // rights is the folder that those to a kind are from.

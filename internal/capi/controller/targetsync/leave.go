@@ -14,7 +14,9 @@ import (
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -42,10 +44,8 @@ func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class
 		}
 		if left != "" {
 			again.RequeueAfter = lookAgain
-			meta.SetStatusCondition(&next.Status.Conditions, metav1.Condition{
-				Type: clusterv1.ConditionTargetsFollowed, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonStandsStill, ObservedGeneration: l.Generation,
-				Message: sentence(fmt.Sprintf("what %s wrote can't be taken off yet: %s", r.who().Name, left)),
-			})
+			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionTargetsFollowed, metav1.ConditionFalse, clusterv1.ReasonStandsStill,
+				diag.Sentence(fmt.Sprintf("what %s wrote can't be taken off yet: %s", r.who().Name, left)))
 		}
 	}
 	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil || again.RequeueAfter > 0 {
@@ -228,7 +228,7 @@ func (r *Reconciler) strip(ctx context.Context, of types.NamespacedName, kind ru
 	if len(failed) > 0 {
 		return "", failed[0] // one by one: it may be a conflict, or a right that is missing
 	}
-	return kube.Some(still), nil
+	return diag.List(still, 3), nil
 }
 
 // standing says why nobody may write an object now; "": one may. What was found of Clusters is remembered.

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/translate"
@@ -150,7 +151,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, err
 		}
 		plan = machines.Make(v.Facts)
-		var p *problem
+		var p *diag.Problem
 		if p, failed = r.refusal(kind, errors.Join(r.write(ctx, v, &plan), r.shed(ctx, v, others))); p != nil {
 			v.problem = p
 		}
@@ -164,11 +165,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 
 // refusal tells what write failed at apart: what is to be said, and tried again later, and what passes by itself, as where an
 // object was written meanwhile.
-func (r *Reconciler) refusal(kind rules.Kind, err error) (*problem, error) {
+func (r *Reconciler) refusal(kind rules.Kind, err error) (*diag.Problem, error) {
 	if err == nil {
 		return nil, nil
 	}
-	var out *problem
+	var out *diag.Problem
 	var passing []error
 	for all := []error{err}; len(all) > 0; all = all[1:] {
 		e := all[0]
@@ -178,10 +179,10 @@ func (r *Reconciler) refusal(kind rules.Kind, err error) (*problem, error) {
 			all = append(all, joined.Unwrap()...)
 		case apierrors.IsConflict(e), errors.Is(e, context.Canceled):
 			passing = append(passing, e)
-		case apierrors.IsForbidden(e) && (out == nil || out.reason != clusterv1.ReasonForbidden):
-			out = &problem{clusterv1.ReasonForbidden, fmt.Sprintf("%s may not do what its %ss need: apply %s, or see what forbids it (%v)", r.who().Name, kind, r.rights(kind), e)}
+		case apierrors.IsForbidden(e) && (out == nil || out.Reason != clusterv1.ReasonForbidden):
+			out = diag.Problemf(clusterv1.ReasonForbidden, "%s may not do what its %ss need: apply %s, or see what forbids it (%v)", r.who().Name, kind, r.rights(kind), e)
 		case out == nil:
-			out = &problem{clusterv1.ReasonWriteFailed, fmt.Sprintf("it is tried again, while all else goes on: %v", e)}
+			out = diag.Problemf(clusterv1.ReasonWriteFailed, "it is tried again, while all else goes on: %v", e)
 		}
 	}
 	return out, errors.Join(passing...)

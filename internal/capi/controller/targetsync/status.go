@@ -3,11 +3,11 @@ package targetsync
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,7 +25,7 @@ func (r *Reconciler) say(ctx context.Context, v *view, plan *machines.Plan) erro
 	}
 	c := metav1.Condition{Type: clusterv1.ConditionTargetsFollowed, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
 	if v.problem != nil {
-		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.reason, sentence(v.problem.message)
+		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diag.Sentence(v.problem.Message)
 	}
 	meta.SetStatusCondition(&next.Status.Conditions, c)
 	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
@@ -54,7 +54,7 @@ func describe(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now 
 		if len(s.Targets) == maxTargets {
 			continue
 		}
-		t := clusterv1.TargetStatus{Name: m.Machine.Name, Address: m.Address, State: string(m.State), Reason: m.Reason, Message: sentence(m.Message), Since: &now}
+		t := clusterv1.TargetStatus{Name: m.Machine.Name, Address: m.Address, State: string(m.State), Reason: m.Reason, Message: diag.Sentence(m.Message), Since: &now}
 		if was, ok := old[t.Name]; ok && was.State == t.State && was.Since != nil {
 			t.Since = was.Since
 		}
@@ -64,21 +64,4 @@ func describe(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now 
 		}
 	}
 	s.Members = fmt.Sprintf("%d/%d", active, all)
-}
-
-// sentence makes one of a message that begins with a small letter and ends without a stop, and bounds it.
-func sentence(s string) string {
-	if s == "" {
-		return ""
-	}
-	if len(s) > 1000 {
-		s = strings.ToValidUTF8(s[:1000], "") + "…"
-	}
-	if word, _, _ := strings.Cut(s, " "); s[0] >= 'a' && s[0] <= 'z' && !strings.ContainsAny(word, "./[0123456789") {
-		s = strings.ToUpper(s[:1]) + s[1:]
-	}
-	if !strings.HasSuffix(s, ".") && !strings.HasSuffix(s, "…") {
-		s += "."
-	}
-	return s
 }

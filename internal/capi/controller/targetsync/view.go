@@ -13,20 +13,17 @@ import (
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
-	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// problem is what keeps the targets from being followed, or some of them; a reason of the API, cause and fix.
-type problem struct{ reason, message string }
-
 // view is what one round sees.
 type view struct {
 	machines.Facts
 	// problem; nil: there is none.
-	problem *problem
+	problem *diag.Problem
 	// witness of what becomes of the members.
 	witness witness
 	// objects that targets are made from, by their UIDs; they may be shared with the cache.
@@ -42,7 +39,7 @@ type source struct{ machines, groups client.Reader }
 // stop has all stand still, and says why. What comes first is said.
 func (v *view) stop(reason, message string) {
 	if v.Shared.Frozen == "" {
-		v.Shared.Frozen, v.problem = message, &problem{reason, message}
+		v.Shared.Frozen, v.problem = message, &diag.Problem{Reason: reason, Message: message}
 	}
 }
 
@@ -51,7 +48,7 @@ func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class 
 	v := &view{Facts: machines.Facts{LoadBalancer: l, Kind: kind, Shared: machines.Held(kind, l), Selects: func(*machines.Machine) bool { return false }}}
 	v.Unchecked = class != nil && class.Spec.Service != nil
 	v.Asks = class != nil && class.Spec.HooksOnly != nil
-	var unknown *problem
+	var unknown *diag.Problem
 	v.witness, unknown = r.witness(l, class, func(uid string) (map[string]string, bool) {
 		if o := v.objects[uid]; o != nil {
 			return o.GetAnnotations(), true
@@ -60,7 +57,7 @@ func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class 
 	})
 	if r.watched(kind).Empty() {
 		unread := r.unread(kind)
-		v.stop(unread.reason, unread.message)
+		v.stop(unread.Reason, unread.Message)
 	} else {
 		objects, err := r.list(ctx, from.machines, kind, l.Namespace)
 		if err != nil {
@@ -81,7 +78,7 @@ func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class 
 		v.stop(clusterv1.ReasonStandsStill, fmt.Sprintf("TargetGroup %s has the label %s, and wasn't made from %ss, so that proxies send to its targets too: take the label or the TargetGroup away", strays[0], v1alpha1.LabelFor, kind))
 	}
 	if unknown != nil {
-		v.stop(unknown.reason, unknown.message)
+		v.stop(unknown.Reason, unknown.Message)
 	}
 	if kind == rules.Nodes {
 		v.ofNodes()
@@ -105,7 +102,7 @@ func (v *view) ofNodes() {
 		return selector.Matches(labels.Set(m.Labels)) && !rules.Excluded(m.Labels)
 	}
 	if invalid != nil { // those that it had stay
-		v.problem = cmp.Or(v.problem, &problem{clusterv1.ReasonInvalid, invalid.Error()})
+		v.problem = cmp.Or(v.problem, &diag.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
 		v.Selects = func(m *machines.Machine) bool { return v.Kept(m) && !rules.Excluded(m.Labels) }
 	}
 	if why := v.witness.still(); why != "" {
@@ -129,7 +126,7 @@ func (r *Reconciler) ofCluster(ctx context.Context, v *view) (err error) {
 	switch {
 	case invalid != nil && (cluster != "" || placed == 0):
 		// Those that it had stay, and those that are being deleted are drained and let go as ever.
-		v.problem = cmp.Or(v.problem, &problem{clusterv1.ReasonInvalid, invalid.Error()})
+		v.problem = cmp.Or(v.problem, &diag.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
 		v.Selects = func(m *machines.Machine) bool {
 			return cluster != "" && m.Cluster() == cluster && v.Kept(m)
 		}
@@ -158,10 +155,10 @@ func (r *Reconciler) ofCluster(ctx context.Context, v *view) (err error) {
 		v.stop(clusterv1.ReasonStandsStill, why)
 	}
 	if c.Unread != nil && v.problem == nil {
-		v.problem = &problem{clusterv1.ReasonStandsStill, fmt.Sprintf("its targets are followed, but whether the control plane of Cluster %s is being deleted isn't known: %v", cluster, c.Unread)}
+		v.problem = diag.Problemf(clusterv1.ReasonStandsStill, "its targets are followed, but whether the control plane of Cluster %s is being deleted isn't known: %v", cluster, c.Unread)
 	}
 	if len(foreign) > 0 && v.problem == nil {
-		v.problem = &problem{clusterv1.ReasonForeignMachines, fmt.Sprintf("the selector selects Machines that are not of Cluster %s, and get no traffic: %s; mend spec.selector or spec.clusterName", cluster, kube.Some(foreign))}
+		v.problem = diag.Problemf(clusterv1.ReasonForeignMachines, "the selector selects Machines that are not of Cluster %s, and get no traffic: %s; mend spec.selector or spec.clusterName", cluster, diag.List(foreign, 3))
 	}
 	return nil
 }

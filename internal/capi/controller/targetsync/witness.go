@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/backend/provider"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/translate"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -53,7 +54,7 @@ type entry struct {
 
 // witness of a LoadBalancer's members. A problem says why it isn't known who that is. annotations are those of a Machine by its
 // UID, and whether it is there; nil where no member is to be seen.
-func (r *Reconciler) witness(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, annotations func(uid string) (map[string]string, bool)) (witness, *problem) {
+func (r *Reconciler) witness(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, annotations func(uid string) (map[string]string, bool)) (witness, *diag.Problem) {
 	switch {
 	case r.Elsewhere != nil:
 		return elsewhere{r.Elsewhere}, nil
@@ -67,11 +68,11 @@ func (r *Reconciler) witness(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBala
 		ref := class.Spec.HooksOnly.InfrastructureRef
 		return r.besides(&others{of: client.ObjectKeyFromObject(l), who: fmt.Sprintf("whoever manages %s %s", ref.Kind, ref.Name), annotations: annotations}), nil
 	case class != nil:
-		return r.everyProxy(), &problem{clusterv1.ReasonNotSupported, fmt.Sprintf("class %q has neither proxies, a Service nor a template, so that nobody can be asked: use one that has", class.Name)}
+		return r.everyProxy(), diag.Problemf(clusterv1.ReasonNotSupported, "class %q has neither proxies, a Service nor a template, so that nobody can be asked: use one that has", class.Name)
 	case l.Spec.ClassName == "":
-		return r.everyProxy(), &problem{clusterv1.ReasonNoClass, "no class is named, so that it isn't known which proxies are to be asked: set spec.className"}
+		return r.everyProxy(), &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "no class is named, so that it isn't known which proxies are to be asked: set spec.className"}
 	}
-	return r.everyProxy(), &problem{clusterv1.ReasonClassNotFound, fmt.Sprintf("class %q doesn't exist, so that it isn't known which proxies are to be asked: create it, or mend spec.className", l.Spec.ClassName)}
+	return r.everyProxy(), diag.Problemf(clusterv1.ReasonClassNotFound, "class %q doesn't exist, so that it isn't known which proxies are to be asked: create it, or mend spec.className", l.Spec.ClassName)
 }
 
 // proxies are the witness of LoadBalancers that our proxies serve.

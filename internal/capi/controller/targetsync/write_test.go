@@ -32,7 +32,7 @@ func TestWhatAWriteFailedAt(t *testing.T) {
 		"of a group of errors": {err: errors.Join(errors.Join(conflict, invalid), nil), reason: clusterv1.ReasonWriteFailed, says: "a webhook", passes: true},
 	} {
 		p, passing := (&Reconciler{}).refusal(rules.Machines, c.err)
-		if (p == nil) != (c.reason == "") || p != nil && (p.reason != c.reason || !strings.Contains(p.message, c.says)) || (passing != nil) != c.passes {
+		if (p == nil) != (c.reason == "") || p != nil && (p.Reason != c.reason || !strings.Contains(p.Message, c.says)) || (passing != nil) != c.passes {
 			t.Errorf("%s: %+v, %v", name, p, passing)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -79,9 +80,7 @@ func bringsEndpoint(plane contract.Reference) bool {
 
 // judge says in a status what is so with that Cluster, nil: there is none, and the control plane that it refers to.
 func judge(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plane contract.Reference) {
-	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		meta.SetStatusCondition(&o.Status.Conditions, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: o.Generation})
-	}
+	set := conditions.Setter(&o.Status.Conditions, o.Generation)
 	if contract.IsPaused(o) || cluster != nil && contract.IsPaused(cluster) {
 		set(infrav1.ConditionPaused, metav1.ConditionTrue, infrav1.ReasonPaused, "")
 		return

@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -91,7 +92,7 @@ func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcil
 		if r.Events != nil {
 			r.Events.Event(a, "Warning", v1alpha1.ReasonHolderMissing, fmt.Sprintf(
 				"The LoadBalancers that hold it are missing: %s. It is kept for them until %s: create them again, or set the annotation %s to an earlier time.",
-				kube.Some(holders), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationHeldUntil))
+				diag.List(holders, 3), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationHeldUntil))
 		}
 	}
 	return reconcile.Result{RequeueAfter: min(lookAgain, max(next.Until.Sub(r.Now()), time.Second))}, nil

@@ -13,6 +13,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -147,7 +148,7 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 	case p.DeletionTimestamp != nil:
 		c.Reason, c.Message = clusterv1.ReasonDeleting, "The pool is being deleted: it grants nothing new."
 	case why != "":
-		c.Reason, c.Message = clusterv1.ReasonNotSupported, strings.ToUpper(why[:1])+why[1:]
+		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
 	case counts.Hostless:
 		c.Reason = clusterv1.ReasonNoProxies
 		c.Message = fmt.Sprintf("No proxy of pool %s says at which addresses its host is reached: start one with --address. Ports are granted meanwhile.", p.Spec.ProxyHosts.Pool)

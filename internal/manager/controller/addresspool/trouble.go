@@ -9,7 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -64,17 +64,17 @@ func degraded(p *v1alpha1.AddressPool, t trouble) metav1.Condition {
 func disputesText(disputes []allocator.Dispute) string {
 	var names []string
 	for _, d := range disputes {
-		names = append(names, fmt.Sprintf("%s by %s", d.Address, kube.Some(d.Proxies)))
+		names = append(names, fmt.Sprintf("%s by %s", d.Address, diag.List(d.Proxies, 3)))
 	}
-	return fmt.Sprintf("Addresses are served for different LoadBalancers since the hub changed: %s. See what each proxy's ProxyReports say in serves, and set spec.fenced on the one that is wrong.", kube.Some(names))
+	return fmt.Sprintf("Addresses are served for different LoadBalancers since the hub changed: %s. See what each proxy's ProxyReports say in serves, and set spec.fenced on the one that is wrong.", diag.List(names, 3))
 }
 
 // heldText names what is held, and for whom.
 func heldText(held []allocator.Address) string {
 	var names []string
 	for _, a := range held {
-		names = append(names, fmt.Sprintf("%s of %s", a.Object.Name, kube.Some(allocator.Noted(a.Object).Holders)))
+		names = append(names, fmt.Sprintf("%s of %s", a.Object.Name, diag.List(allocator.Noted(a.Object).Holders, 3)))
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("Addresses are kept for LoadBalancers that are missing: %s. Create them again, or set the Address's annotation %s to an earlier time.", kube.Some(names), v1alpha1.AnnotationHeldUntil)
+	return fmt.Sprintf("Addresses are kept for LoadBalancers that are missing: %s. Create them again, or set the Address's annotation %s to an earlier time.", diag.List(names, 3), v1alpha1.AnnotationHeldUntil)
 }

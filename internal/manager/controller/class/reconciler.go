@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
@@ -42,7 +43,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, kube.LetGo(ctx, r.Client, class, v1alpha1.FinalizerInUse)
 		}
 		held = fmt.Sprintf("LoadBalancers of this class are served on: %s. Delete their Services or give them another class, and the class goes with the last; to end them all at once, take the finalizer %s away.",
-			kube.Some(users), v1alpha1.FinalizerInUse)
+			diag.List(users, 3), v1alpha1.FinalizerInUse)
 	}
 	if err := kube.Guard(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
 		return reconcile.Result{}, err

@@ -8,9 +8,10 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
-	"k8s.io/apimachinery/pkg/api/meta"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
@@ -61,10 +62,8 @@ func (r *Reconciler) standsStill(ctx context.Context, l *clusterv1.LoadBalancer)
 			continue
 		}
 		next := l.DeepCopy()
-		meta.SetStatusCondition(&next.Status.Conditions, metav1.Condition{
-			Type: clusterv1.ConditionReady, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonHubChanged, ObservedGeneration: l.Generation,
-			Message: sentence("it is being deleted, and can't be released yet. " + ack.FrozenText(frozen)),
-		})
+		conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonHubChanged,
+			diag.Sentence("it is being deleted, and can't be released yet. "+ack.FrozenText(frozen)))
 		if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
 			return true, fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}
@@ -79,9 +78,7 @@ func (r *Reconciler) sayLeft(ctx context.Context, l *clusterv1.LoadBalancer, lef
 		return nil
 	}
 	next := l.DeepCopy()
-	meta.SetStatusCondition(&next.Status.Conditions, metav1.Condition{
-		Type: clusterv1.ConditionReady, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonDeleting, ObservedGeneration: l.Generation, Message: sentence(left),
-	})
+	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting, diag.Sentence(left))
 	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
@@ -96,15 +93,11 @@ func (r *Reconciler) sayReleased(ctx context.Context, l *clusterv1.LoadBalancer)
 	next := l.DeepCopy()
 	s := &next.Status
 	s.Addresses, s.Ports = nil, nil
-	text := sentence("it is being deleted, is served no longer and holds no address. It goes when its finalizers are taken off: " + strings.Join(l.Finalizers, ", "))
+	text := diag.Sentence("it is being deleted, is served no longer and holds no address. It goes when its finalizers are taken off: " + strings.Join(l.Finalizers, ", "))
 	for _, kind := range []string{clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
-		meta.SetStatusCondition(&s.Conditions, metav1.Condition{
-			Type: kind, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonDeleting, ObservedGeneration: l.Generation, Message: text,
-		})
+		conditions.Set(&s.Conditions, l.Generation, kind, metav1.ConditionFalse, clusterv1.ReasonDeleting, text)
 	}
-	meta.SetStatusCondition(&s.Conditions, metav1.Condition{
-		Type: clusterv1.ConditionDegraded, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation,
-	})
+	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")
 	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}

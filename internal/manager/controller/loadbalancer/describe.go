@@ -11,7 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/backend/service"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/translate"
@@ -37,7 +39,7 @@ type facts struct {
 	members    lifecycle.Kind             // of its targets, of which the controller of members speaks in the status; "": they are TargetGroups
 	groups     []string                   // selected TargetGroups, sorted
 	empty      bool                       // the groups have no serving target
-	barren     *proofless                 // none of their targets may be sent to; nil: one may
+	barren     *diag.Problem              // none of their targets may be sent to; nil: one may
 	service    *service.State             // of the hub's Service, or a provider's object, where that serves it in place of proxies
 	mirrored   []metav1.Condition         // of a provider's object
 	others     *clusterv1.ObjectReference // the load balancer, where somebody else manages it
@@ -85,10 +87,7 @@ func describe(f facts) clusterv1.LoadBalancerStatus {
 	s := *f.lb.Status.DeepCopy()
 	ports := translate.Ports(f.lb)
 	refusal, refused := refusedAll(f.problems, ports)
-	s.Addresses, s.TargetKind, s.TargetSelector = nil, f.targetKind, f.selector
-	if len(s.TargetSelector) > maxSelector {
-		s.TargetSelector = strings.ToValidUTF8(s.TargetSelector[:maxSelector], "") + "…"
-	}
+	s.Addresses, s.TargetKind, s.TargetSelector = nil, f.targetKind, diag.Truncate(f.selector, maxSelector)
 	if f.members == "" {
 		s.Targets, s.ActiveTargets, s.Members = nil, nil, ""
 		for _, name := range f.groups[:min(len(f.groups), maxTargets)] {
@@ -111,17 +110,15 @@ func describe(f facts) clusterv1.LoadBalancerStatus {
 	failed := slices.DeleteFunc(slices.Clone(s.Ports), func(p clusterv1.PortStatus) bool { return p.Error == "" })
 
 	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		meta.SetStatusCondition(&s.Conditions, metav1.Condition{
-			Type: kind, Status: status, Reason: reason, Message: sentence(message), ObservedGeneration: f.lb.Generation,
-		})
+		conditions.Set(&s.Conditions, f.lb.Generation, kind, status, reason, diag.Sentence(message))
 	}
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 
 	// The first rung that fails is the reason of Ready.
-	var cause *proofless
+	var cause *diag.Problem
 	fail := func(reason, message string) {
 		if cause == nil {
-			cause = &proofless{reason, message}
+			cause = &diag.Problem{Reason: reason, Message: message}
 		}
 	}
 	if refused {
@@ -157,7 +154,7 @@ func describe(f facts) clusterv1.LoadBalancerStatus {
 	if cause == nil {
 		set(clusterv1.ConditionReady, yes, clusterv1.ReasonReady, "")
 	} else {
-		set(clusterv1.ConditionReady, no, cause.reason, cause.message)
+		set(clusterv1.ConditionReady, no, cause.Reason, cause.Message)
 	}
 	if reason, message := degraded(f, programmed && !refused && (len(s.Addresses) > 0 || f.others != nil), ports, failed); reason != "" {
 		set(clusterv1.ConditionDegraded, yes, reason, message)
@@ -191,9 +188,6 @@ func located(p lb.Problem) string {
 	return p.Field + ": " + p.Message
 }
 
-// proofless is a rung that isn't proven.
-type proofless struct{ reason, message string }
-
 // portStatuses says what became of each port: refused by the spec, by the ledger, or by a proxy.
 func portStatuses(f facts, ports []clusterv1.Port) []clusterv1.PortStatus {
 	var out []clusterv1.PortStatus
@@ -215,11 +209,11 @@ func portStatuses(f facts, ports []clusterv1.Port) []clusterv1.PortStatus {
 	for _, p := range ports {
 		s := clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}
 		if refusal, ok := translate.Refusal(f.problems, p); ok {
-			s.Error, s.Message = refusal.Reason, sentence(located(refusal))
+			s.Error, s.Message = refusal.Reason, diag.Sentence(located(refusal))
 		} else if f.grant.Reason != "" && lacks(ipam.Port{Protocol: string(s.Protocol), Number: s.Port}) {
-			s.Error, s.Message = f.grant.Reason, sentence(f.grant.Message)
+			s.Error, s.Message = f.grant.Reason, diag.Sentence(f.grant.Message)
 		} else if given, ok := f.fromService(s); ok {
-			s.Error, s.Message = given.Error, sentence(given.Message)
+			s.Error, s.Message = given.Error, diag.Sentence(given.Message)
 		} else {
 			s = refusedAt(f.programmed.Problems, s)
 		}
@@ -232,7 +226,7 @@ func portStatuses(f facts, ports []clusterv1.Port) []clusterv1.PortStatus {
 func refusedAt(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
 	for _, x := range problems {
 		if x.Port == 0 || x.Port == port.Port && x.Protocol == string(port.Protocol) {
-			port.Error, port.Message = x.Reason, sentence(x.Message)
+			port.Error, port.Message = x.Reason, diag.Sentence(x.Message)
 			break
 		}
 	}
@@ -297,15 +291,15 @@ func degraded(f facts, programmed bool, ports []clusterv1.Port, failed []cluster
 	case len(failed) > 0:
 		return clusterv1.ReasonPartlyServed, "some ports are not served: " + portErrors(failed)
 	case failure != nil:
-		return failure.reason, failure.message
+		return failure.Reason, failure.Message
 	case f.grant.Reason != "":
 		return f.grant.Reason, f.grant.Message
 	case missed != "":
 		return clusterv1.ReasonFamilyNotInPool, f.missedText(missed)
 	case len(aside) > 0:
 		return aside[0].Error, "refused by proxies whose hosts are not shown: " + portErrors(aside)
-	case f.members != "" && amiss.reason != "":
-		return amiss.reason, amiss.message
+	case f.members != "" && amiss.Reason != "":
+		return amiss.Reason, amiss.Message
 	case f.service != nil && f.service.Lack != nil:
 		return f.service.Lack.Reason, f.service.Lack.Message
 	}
@@ -325,82 +319,56 @@ func degraded(f facts, programmed bool, ports []clusterv1.Port, failed []cluster
 }
 
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
-func trafficFailure(f facts) *proofless {
+func trafficFailure(f facts) *diag.Problem {
 	switch forService := translate.ForService(f.lb); {
 	case f.members != "":
-		if membersAmiss(f.members, &f.lb.Status).reason != "" {
+		if membersAmiss(f.members, &f.lb.Status).Reason != "" {
 			return nil // The status of the Machines or Nodes is more specific.
 		}
-	case f.barren != nil && forService && f.barren.reason == clusterv1.ReasonTargetNotAllowed:
-		return &proofless{clusterv1.ReasonNoTargets, "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
+	case f.barren != nil && forService && f.barren.Reason == clusterv1.ReasonTargetNotAllowed:
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
 			"Ask the hub's operator to add their range to the Tenant's spec.targetCIDRs"}
 	case f.barren != nil && forService:
-		return &proofless{clusterv1.ReasonNoTargets, f.barren.message}
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: f.barren.Message}
 	case f.barren != nil:
 		return f.barren
 	case len(f.groups) == 0, f.empty && (forService || f.service == nil):
-		return &proofless{clusterv1.ReasonNoTargets, translate.NoTargets(f.lb)}
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(f.lb)}
 	}
 	for _, p := range f.programmed.Without {
 		if clusterv1.IsTrafficFailure(p.Reason) {
-			return &proofless{p.Reason, p.Message + ". " + translate.TrafficFix(f.lb, p.Reason)}
+			return &diag.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(f.lb, p.Reason)}
 		}
 	}
 	return nil
 }
 
 // membersAmiss is what the controller of members says that clients would notice; empty: nothing.
-func membersAmiss(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) proofless {
+func membersAmiss(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
 	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsFollowed)
 	switch {
 	case c == nil:
-		return proofless{}
+		return diag.Problem{}
 	case c.Status != metav1.ConditionTrue:
-		return proofless{c.Reason, c.Message}
+		return diag.Problem{Reason: c.Reason, Message: c.Message}
 	case len(s.Targets) == 0:
-		return proofless{clusterv1.ReasonNoTargets, fmt.Sprintf("no %s matches the selector: label one, or mend the selector; clients are refused meanwhile", kind)}
+		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector: label one, or mend the selector; clients are refused meanwhile", kind)}
 	case len(s.ActiveTargets) == 0:
-		return proofless{clusterv1.ReasonNoActiveTargets, "no target takes new connections: status.targets says why of each"}
+		return diag.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target takes new connections: status.targets says why of each"}
 	}
-	return proofless{}
+	return diag.Problem{}
 }
 
 func portErrors(failed []clusterv1.PortStatus) string {
 	var out []string
-	for i, p := range failed {
-		if i == 3 {
-			out = append(out, fmt.Sprintf("%d more", len(failed)-i))
-			break
-		}
+	for _, p := range failed {
 		name, message := fmt.Sprintf("%s/%d ", p.Protocol, p.Port), strings.TrimSuffix(p.Message, ".")
 		if strings.Contains(message, name) {
 			name = "" // it is named once
 		}
 		out = append(out, fmt.Sprintf("%s%s (%s)", name, p.Error, message))
 	}
-	return strings.Join(out, "; ")
-}
-
-// sentence bounds a message and makes it one: a capital letter, a full stop.
-func sentence(s string) string {
-	if s == "" {
-		return ""
-	}
-	if len(s) > 1000 {
-		s = strings.ToValidUTF8(s[:1000], "") + "…"
-	}
-	if c := s[0]; c >= 'a' && c <= 'z' && !strings.ContainsAny(firstWord(s), "./[0123456789") {
-		s = strings.ToUpper(s[:1]) + s[1:]
-	}
-	if !strings.HasSuffix(s, ".") && !strings.HasSuffix(s, "…") {
-		s += "."
-	}
-	return s
-}
-
-func firstWord(s string) string {
-	word, _, _ := strings.Cut(s, " ")
-	return word
+	return diag.Clauses(out, 3)
 }
 
 // waits says that a status adds nothing but that live proxies are waited for, which most often is over in a moment.

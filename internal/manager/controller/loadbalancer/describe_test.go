@@ -9,6 +9,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -127,7 +128,9 @@ func TestDescribe(t *testing.T) {
 		"all ports granted":       {plain(granted(80, 443)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
 		"one port is another's":   {plain(granted(80)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/443=PortInUse"},
 		"every port is another's": {plain(granted()), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=PortInUse TCP/443=PortInUse"},
-		"no target allowed":       {plain(func(f *facts) { f.barren = &proofless{clusterv1.ReasonTargetNotAllowed, "no target: mend it"} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/TargetNotAllowed"},
+		"no target allowed": {plain(func(f *facts) {
+			f.barren = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed, Message: "no target: mend it"}
+		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/TargetNotAllowed"},
 		"a required family is missing": {plain(func(f *facts) {
 			f.grant.Short, f.grant.Reason, f.grant.Message = true, clusterv1.ReasonFamilyNotInPool, "The pool has none: extend it."
 		}), "Accepted=True/Accepted AddressGranted=False/FamilyNotInPool Programmed=True/Programmed Ready=False/FamilyNotInPool Degraded=True/FamilyNotInPool"},
@@ -285,7 +288,7 @@ func TestTrafficFailureIsDescribedInTheTenantsTerms(t *testing.T) {
 	}{
 		{"nodes", empty, "NoTargets", "node.kubernetes.io/exclude-from-external-load-balancers"},
 		{plain().lb.Name, empty, "NoTargets", "no ready Pod"},
-		{"nodes", func(f *facts) { f.barren = &proofless{reason: clusterv1.ReasonTargetNotAllowed} }, "NoTargets", "targetCIDRs"},
+		{"nodes", func(f *facts) { f.barren = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed} }, "NoTargets", "targetCIDRs"},
 		{"nodes", reported("NoHealthyTargets"), "NoHealthyTargets", "kube-proxy"},
 		{"nodes", reported("TargetsUnreachable"), "TargetsUnreachable", "targetPort"},
 		{"nodes", reported("ForwardingBlocked"), "ForwardingBlocked", "iptables -I FORWARD"},

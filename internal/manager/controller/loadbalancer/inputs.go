@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/lb"
@@ -179,8 +180,8 @@ func (r *Reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer, in 
 
 // barren is why no target of the groups may be sent to, where their specs are to blame; nil: one may, or
 // there is none yet. admit judges by the Tenant's quota. A group that was accepted isn't read again: there are many LoadBalancers to a group.
-func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*proofless, error) {
-	var first *proofless
+func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*diag.Problem, error) {
+	var first *diag.Problem
 	for i := range groups {
 		g := &groups[i]
 		if len(g.Spec.Targets) == 0 {
@@ -197,7 +198,7 @@ func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func()
 			return nil, nil
 		}
 		if first == nil {
-			first = &proofless{c.Reason, fmt.Sprintf("no target may be sent to: TargetGroup %s: %s", g.Name, c.Message)}
+			first = diag.Problemf(c.Reason, "no target may be sent to: TargetGroup %s: %s", g.Name, c.Message)
 		}
 	}
 	return first, nil

@@ -6,7 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/backend/provider"
-	"fairlead.dev/fairlead/internal/backend/service"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/translate"
@@ -61,7 +61,7 @@ func (r *Reconciler) onProvider(ctx context.Context, l *clusterv1.LoadBalancer, 
 }
 
 // pull writes the endpoint that the provider object has to a LoadBalancer that says none. lack is why that can't be.
-func (r *Reconciler) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (lack *service.Lack, err error) {
+func (r *Reconciler) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (lack *diag.Problem, err error) {
 	if e.Host == "" || l.Spec.Endpoint != nil && (l.Spec.Endpoint.Host != "" || l.Spec.Endpoint.Port != 0) {
 		return nil, nil
 	}
@@ -70,7 +70,7 @@ func (r *Reconciler) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clus
 	err = r.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 	switch {
 	case apierrors.IsInvalid(err):
-		return &service.Lack{Reason: clusterv1.ReasonEndpointDiffers, Message: fmt.Sprintf("the provider object's endpoint can be no LoadBalancer's, set spec.endpoint: %v", err)}, nil
+		return &diag.Problem{Reason: clusterv1.ReasonEndpointDiffers, Message: fmt.Sprintf("the provider object's endpoint can be no LoadBalancer's, set spec.endpoint: %v", err)}, nil
 	case err != nil:
 		return nil, fmt.Errorf("noting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
@@ -84,7 +84,7 @@ func (f *facts) mirror(s *clusterv1.LoadBalancerStatus) {
 	for _, kind := range []string{clusterv1.ConditionExists, clusterv1.ConditionMatchesConfig, clusterv1.ConditionDNSResolvable} {
 		if c := meta.FindStatusCondition(f.mirrored, kind); c != nil {
 			next := *c
-			next.ObservedGeneration, next.Message = f.lb.Generation, sentence(c.Message)
+			next.ObservedGeneration, next.Message = f.lb.Generation, diag.Sentence(c.Message)
 			meta.SetStatusCondition(&s.Conditions, next)
 		} else {
 			meta.RemoveStatusCondition(&s.Conditions, kind)

@@ -9,8 +9,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/translate"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -64,22 +65,16 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 		}
 	}
 	slices.SortFunc(s.Targets, func(a, b v1alpha1.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
-	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: f.group.Generation})
-	}
+	set := conditions.Setter(&s.Conditions, f.group.Generation)
 	active := len(f.group.Spec.Targets) - len(s.Targets)
 	if problems := translate.ValidateTargetGroup(f.group, f.tenant, f.admission); len(problems) > 0 {
 		// Nobody can say that of targets that are left out.
 		active = min(active, translate.Sendable(f.group, f.tenant, f.admission))
 		var lines []string
-		for i, p := range problems {
-			if i == 5 {
-				lines = append(lines, fmt.Sprintf("%d more", len(problems)-i))
-				break
-			}
+		for _, p := range problems {
 			lines = append(lines, p.Field+": "+p.Message)
 		}
-		set(v1alpha1.ConditionAccepted, metav1.ConditionFalse, problems[0].Reason, cut(strings.Join(lines, "; ")))
+		set(v1alpha1.ConditionAccepted, metav1.ConditionFalse, problems[0].Reason, diag.Message(diag.Clauses(lines, 5)))
 	} else {
 		set(v1alpha1.ConditionAccepted, metav1.ConditionTrue, clusterv1.ReasonAccepted, "")
 	}
@@ -97,9 +92,9 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 		if byPort != "" {
 			message += " at the port of one Service at least"
 		}
-		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonMembersUnhealthy, cut(message+": "+strings.Join(sick, ", ")+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonMembersUnhealthy, diag.Message(message+": "+strings.Join(sick, ", ")+"."))
 	case byPort != "":
-		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, cut("Checked otherwise than by kube-proxy's health: "+byPort+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, diag.Message("Checked otherwise than by kube-proxy's health: "+byPort+"."))
 	default:
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}
@@ -122,7 +117,7 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 		}
 		m.State = drained
 		if against := ack.JudgeRemoved(removal, f.proxies); len(against) > 0 {
-			m.State, m.Message = draining, cut("Waiting for proxies: "+ack.Names(against)+".")
+			m.State, m.Message = draining, diag.Message("Waiting for proxies: "+ack.Names(against)+".")
 		}
 		for _, p := range f.proxies {
 			for _, e := range entries(p, f.group, t) {
@@ -171,9 +166,9 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 	switch {
 	case len(said[v1alpha1.ReportedUnhealthy]) > 0:
 		m.State = unhealthy
-		m.Message = cut(fmt.Sprintf("Found so by %d of %d proxies: %s.", len(said[v1alpha1.ReportedUnhealthy]), live, strings.Join(said[v1alpha1.ReportedUnhealthy], "; ")))
+		m.Message = diag.Message(fmt.Sprintf("Found so by %d of %d proxies: %s.", len(said[v1alpha1.ReportedUnhealthy]), live, strings.Join(said[v1alpha1.ReportedUnhealthy], "; ")))
 	case len(said[v1alpha1.ReportedUnchecked]) > 0:
-		m.State, m.Message = adding, cut("Not checked yet: "+strings.Join(said[v1alpha1.ReportedUnchecked], "; ")+".")
+		m.State, m.Message = adding, diag.Message("Not checked yet: "+strings.Join(said[v1alpha1.ReportedUnchecked], "; ")+".")
 	}
 	return m
 }
@@ -191,11 +186,4 @@ func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alph
 		}
 	}
 	return out
-}
-
-func cut(s string) string {
-	if len(s) <= 1000 {
-		return s
-	}
-	return strings.ToValidUTF8(s[:1000], "") + "…"
 }

@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -62,7 +63,7 @@ func machine(f facts, t *v1alpha1.Target, address string) (state, message string
 	case sight.Healthy > 0:
 		return "", ""
 	case sight.Unhealthy > 0:
-		return unhealthy, cut(fmt.Sprintf("Found so by %d of %d live proxies: %s.", sight.Unhealthy, sight.Live, strings.TrimSuffix(sight.Why, ".")))
+		return unhealthy, diag.Message(fmt.Sprintf("Found so by %d of %d live proxies: %s.", sight.Unhealthy, sight.Live, strings.TrimSuffix(sight.Why, ".")))
 	case sight.Live == 0:
 		return adding, "No live proxy has a word on it."
 	}

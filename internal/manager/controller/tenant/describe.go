@@ -8,7 +8,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/translate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -50,12 +52,10 @@ func describe(f facts) v1alpha1.TenantStatus {
 	s.Usage = &f.usage
 	held := ""
 	if len(f.holding) > 0 {
-		held = fmt.Sprintf("LoadBalancers of this Tenant are served on: %s. Delete their Services in its cluster, and the Tenant goes with the last; to end them all at once, set spec.suspend to true.", kube.Some(f.holding))
+		held = fmt.Sprintf("LoadBalancers of this Tenant are served on: %s. Delete their Services in its cluster, and the Tenant goes with the last; to end them all at once, set spec.suspend to true.", diag.List(f.holding, 3))
 	}
 	kube.SayHeld(&s.Conditions, f.tenant.Generation, held)
-	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: f.tenant.Generation})
-	}
+	set := conditions.Setter(&s.Conditions, f.tenant.Generation)
 	switch namespace := f.tenant.NamespaceName(); {
 	case f.terminating:
 		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting, fmt.Sprintf("Namespace %s is being deleted: once it is gone, it is made anew.", namespace))
@@ -71,7 +71,7 @@ func describe(f facts) v1alpha1.TenantStatus {
 		}
 		if len(f.missing) > 0 {
 			notes = append(notes, fmt.Sprintf("These LoadBalancers are served on though their Services are missing in the cluster, for nobody was seen to delete them: %s. Each is given up at the time in its annotation %s: create its Service again, or write an earlier time there",
-				kube.Some(f.missing), v1alpha1.AnnotationHeldUntil))
+				diag.List(f.missing, 3), v1alpha1.AnnotationHeldUntil))
 		}
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, strings.Join(notes, "; "))
 	}
@@ -155,9 +155,7 @@ func targetsOver(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 func describeDeleting(t *v1alpha1.Tenant, loadBalancers, addresses int) v1alpha1.TenantStatus {
 	s := *t.Status.DeepCopy()
 	kube.SayHeld(&s.Conditions, t.Generation, "")
-	meta.SetStatusCondition(&s.Conditions, metav1.Condition{
-		Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonDeleting, ObservedGeneration: t.Generation,
-		Message: fmt.Sprintf("%d LoadBalancers and %d addresses are still to be released. Where that lasts, the address pools say which proxy holds them up.", loadBalancers, addresses),
-	})
+	conditions.Set(&s.Conditions, t.Generation, v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting,
+		fmt.Sprintf("%d LoadBalancers and %d addresses are still to be released. Where that lasts, the address pools say which proxy holds them up.", loadBalancers, addresses))
 	return s
 }

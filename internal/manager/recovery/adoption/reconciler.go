@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -122,7 +123,7 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, p); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	reason := fmt.Sprintf("It served what it had before the hub changed, and other proxies serve as the ledger says: %s.", kube.Some(addresses))
+	reason := fmt.Sprintf("It served what it had before the hub changed, and other proxies serve as the ledger says: %s.", diag.List(addresses, 3))
 	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: By, Reason: reason})
 	if err != nil || !wrote {
 		return err
