@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/manager/leader"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
@@ -126,10 +127,8 @@ func (s *lives) run(ctx context.Context) error {
 			return err
 		}
 		s.Logger.Warn("no longer leading, starting anew", "err", err)
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pauseBetweenLives) {
 			return nil
-		case <-time.After(pauseBetweenLives):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"k8s.io/client-go/rest"
@@ -89,10 +90,8 @@ func persist(serve func() (stop func(), err error), log *slog.Logger) (stop func
 		defer close(ended)
 		for pause := persistFirst; ; pause = min(2*pause, persistMost) {
 			log.Error("metrics, health or profiles can't be served; it is tried again", "in", pause, "err", err)
-			select {
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, pause) {
 				return
-			case <-time.After(pause):
 			}
 			if end, err = serve(); err == nil {
 				<-ctx.Done()
