@@ -45,10 +45,10 @@ and nodes run in temporary network namespaces, so the host's network does not ch
 			if err != nil {
 				return fmt.Errorf("locating the fairlead binary: %w", err)
 			}
-			o.Self = filepath.Join(filepath.Dir(self), "fairlead")
-			o.Out, o.Screen = cmd.OutOrStdout(), term.IsTerminal(int(os.Stdout.Fd()))
+			o.Binary = filepath.Join(filepath.Dir(self), "fairlead")
+			o.Out, o.Terminal = cmd.OutOrStdout(), term.IsTerminal(int(os.Stdout.Fd()))
 			if check {
-				return demo.Check(cmd.Context(), o)
+				return demo.Tour(cmd.Context(), o)
 			}
 			if term.IsTerminal(int(os.Stdin.Fd())) {
 				restore, err := unbufferInput(os.Stdin)

@@ -11,48 +11,42 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// keys let a person do to the fleet what the story does, and undo it.
-type keys struct {
+const keyHelp = `Keys:
+  n   stop or start node-2 in prod-eu
+  d   drain node-3 in prod-eu, or undo the drain
+  h   stop or start the hub's API server
+  p   disconnect the proxy edge-2 from the hub, or reconnect it
+  r   replace the hub with an empty cluster
+  b   replace the cluster prod-us and restore it from a backup
+`
+
+// keyHandler injects and reverts faults when the user presses keys.
+type keyHandler struct {
 	*fleet.Fleet
-	say func(string, ...any)
-	// away, cut, dead, drained: the hub, the second proxy's way to it, and nodes of the first tenant.
-	away, cut, dead, drained bool
-	// replacing says that the hub is being replaced: what it lists is not all that there is.
-	replacing atomic.Bool
+	out *screen
+
+	nodeStopped, nodeDrained, hubStopped, proxyDisconnected bool
+	// replacingHub is true while the hub's objects are incomplete.
+	replacingHub atomic.Bool
 }
 
-// offers are the keys, for the invitation.
-func (k *keys) offers() string {
-	return fmt.Sprintf(`Keys; the first four undo by the same key:
-  n   %s of %s dies
-  d   %s of %s is drained
-  h   the hub's API server goes away
-  p   %s does not reach the hub any more
-  r   the hub is lost, and an empty one is installed in its place
-  b   the cluster of %s is lost, and restored from a backup as another one
-`, k.node(), k.Tenants[0].Name(), k.leaving(), k.Tenants[0].Name(), k.Proxies[1].Name, k.Tenants[1].Name())
-}
-
-func (k *keys) node() string { return k.Tenants[0].Nodes()[1].Name }
-
-// leaving is the node that is drained.
-func (k *keys) leaving() string { return k.Tenants[0].Nodes()[2].Name }
-
-// listen does what is asked for, a key after the other, until ctx or the input ends.
-func (k *keys) listen(ctx context.Context, in io.Reader) {
-	pressed := make(chan byte)
+// listen handles one key at a time until ctx is canceled.
+func (k *keyHandler) listen(ctx context.Context, in io.Reader) {
+	keys := make(chan byte)
 	go func() {
-		defer close(pressed)
-		one := make([]byte, 1)
+		key := make([]byte, 1)
 		for {
-			if _, err := io.ReadFull(in, one); err != nil {
-				return // whatever ended it, nobody presses any more
+			if _, err := io.ReadFull(in, key); err != nil {
+				return
 			}
 			select {
-			case pressed <- one[0]:
+			case keys <- key[0]:
 			case <-ctx.Done():
 				return
 			}
@@ -62,136 +56,110 @@ func (k *keys) listen(ctx context.Context, in io.Reader) {
 		select {
 		case <-ctx.Done():
 			return
-		case key, ok := <-pressed:
-			if !ok {
-				return
-			}
-			if err := k.press(ctx, key); err != nil && ctx.Err() == nil {
-				k.say("that failed: %s", err)
+		case key := <-keys:
+			if err := k.handle(ctx, key); err != nil && ctx.Err() == nil {
+				k.out.printf("Error: %s", err)
 			}
 		}
 	}
 }
 
-func (k *keys) press(ctx context.Context, key byte) error {
-	t, proxy := k.Tenants[0], k.Proxies[1]
+func (k *keyHandler) handle(ctx context.Context, key byte) error {
+	tenant, proxy := k.Tenants[0], k.Proxies[1]
 	switch key {
 	case 'n':
-		if k.dead {
-			return k.turned(&k.dead, t.ReviveNode(ctx, k.node()), "%s of %s is back", k.node(), t.Name())
+		if k.nodeStopped {
+			return k.toggle(&k.nodeStopped, tenant.ReviveNode(ctx, "node-2"), "Started node-2.")
 		}
-		return k.turned(&k.dead, t.KillNode(ctx, k.node()), "%s of %s has died: its Pods answer no more, and the others do", k.node(), t.Name())
+		return k.toggle(&k.nodeStopped, tenant.KillNode(ctx, "node-2"), "Stopped node-2. Traffic moves to the other nodes.")
 	case 'd':
-		if k.drained {
-			return k.turned(&k.drained, disable(ctx, t, k.leaving(), nil), "%s of %s gets new connections again", k.leaving(), t.Name())
+		value, message := `""`, "Draining node-3. It keeps its open connections and receives no new ones."
+		if k.nodeDrained {
+			value, message = "null", "node-3 receives new connections again."
 		}
-		return k.turned(&k.drained, disable(ctx, t, k.leaving(), ""), "%s of %s drains: its open connections stay, and new ones go elsewhere", k.leaving(), t.Name())
+		node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-3"}}
+		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, clusterv1.DisabledAnnotation, value)
+		return k.toggle(&k.nodeDrained, tenant.API.Patch(ctx, node, client.RawPatch(types.MergePatchType, patch)), message)
 	case 'h':
-		if k.away {
-			return k.turned(&k.away, k.Hub.StartAPIServer(ctx), "the hub is back: what was asked for meanwhile is done now")
+		if k.hubStopped {
+			return k.toggle(&k.hubStopped, k.Hub.StartAPIServer(ctx), "Started the hub. Pending changes now take effect.")
 		}
-		return k.turned(&k.away, k.Hub.StopAPIServer(ctx), "the hub is away: all is served on, and what is asked for waits")
+		return k.toggle(&k.hubStopped, k.Hub.StopAPIServer(ctx), "Stopped the hub. Traffic continues, but changes to Services have to wait.")
 	case 'p':
-		if k.cut {
+		if k.proxyDisconnected {
 			proxy.Reconnect()
-			return k.turned(&k.cut, nil, "%s reaches the hub again, and catches up", proxy.Name)
+			return k.toggle(&k.proxyDisconnected, nil, "Reconnected edge-2.")
 		}
 		proxy.CutOff()
-		return k.turned(&k.cut, nil, "%s does not reach the hub any more: it serves on what it knows. What is deleted now keeps its address until %s can say that it is gone", proxy.Name, proxy.Name)
+		return k.toggle(&k.proxyDisconnected, nil, "Disconnected edge-2. It keeps forwarding traffic, so no address is reused until it reconnects.")
 	case 'r':
-		if k.away || k.cut {
-			return errors.New("let the hub be there (h), and each proxy reach it (p), first")
+		if k.hubStopped || k.proxyDisconnected {
+			return errors.New("start the hub (h) and reconnect the proxy (p) first")
 		}
 		return k.replaceHub(ctx)
 	case 'b':
-		if k.away {
-			return errors.New("let the hub be there (h) first")
+		if k.hubStopped {
+			return errors.New("start the hub (h) first")
 		}
-		return k.restoreTenant(ctx, k.Tenants[1])
+		k.out.printf("Replacing prod-us and restoring its backup ...")
+		if err := k.ReplaceTenant(ctx, k.Tenants[1], func() {}); err != nil {
+			return err
+		}
+		k.out.printf("Restored prod-us. Every Service has its previous address.")
 	case '\n', '\r':
-		return nil
+	default:
+		k.out.printf("%s", keyHelp)
 	}
-	k.say("%s", k.offers())
 	return nil
 }
 
-// turned notes that something is so, or no more, and says it, unless that failed.
-func (k *keys) turned(is *bool, err error, format string, args ...any) error {
+// toggle flips state and prints message if err is nil. It returns err.
+func (k *keyHandler) toggle(state *bool, err error, message string) error {
 	if err == nil {
-		*is = !*is
-		k.say(format, args...)
+		*state = !*state
+		k.out.printf("%s", message)
 	}
 	return err
 }
 
-// replaceHub puts an empty hub in the place of the hub, installs it, and waits until the proxies follow it.
-func (k *keys) replaceHub(ctx context.Context) error {
+func (k *keyHandler) replaceHub(ctx context.Context) error {
 	epoch, err := k.Epoch(ctx)
 	if err != nil {
 		return err
 	}
-	before, err := k.shown(ctx)
+	want, err := k.countAllocated(ctx)
 	if err != nil {
 		return err
 	}
-	k.replacing.Store(true)
-	defer k.replacing.Store(false)
-	k.say("the hub is lost with all that it knew; an empty one starts at its address …")
+	k.replacingHub.Store(true)
+	defer k.replacingHub.Store(false)
+	k.out.printf("Replacing the hub with an empty cluster and reinstalling Fairlead ...")
 	if err := k.Hub.Empty(ctx); err != nil {
 		return err
 	}
 	if err := k.Reinstall(ctx); err != nil {
 		return err
 	}
-	k.say("it is installed as the first one was: proxies say what they serve, and agents write again what their tenants have …")
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := k.AwaitFollowed(ctx, epoch, v1alpha1.ReasonHubReplaced, func(context.Context) error { return nil }); err != nil {
 		return err
 	}
-	err = testkit.Poll(ctx, look, fmt.Sprintf("the hub to show %d addresses again", before), func(ctx context.Context) error {
-		now, err := k.shown(ctx)
-		if err == nil && now < before {
-			err = fmt.Errorf("it shows %d", now)
+	err = waitFor(ctx, "the new hub to recover all addresses", func(ctx context.Context) error {
+		got, err := k.countAllocated(ctx)
+		if err == nil && got < want {
+			return fmt.Errorf("recovered %d of %d", got, want)
 		}
 		return err
 	})
 	if err == nil {
-		k.say("the new hub knows all that is served, and is followed")
+		k.out.printf("The new hub recovered all load balancers from the agents and proxies.")
 	}
 	return err
 }
 
-// restoreTenant has a tenant's cluster be lost and another one take its place, with what a backup has.
-func (k *keys) restoreTenant(ctx context.Context, t *fleet.Tenant) error {
-	saved, err := t.Backup(ctx, namespace)
-	if err != nil {
-		return err
-	}
-	before, err := addressesOf(ctx, t)
-	if err != nil {
-		return err
-	}
-	k.say("the cluster of %s is lost with all that it knew; another one starts in its place …", t.Name())
-	if err := k.LoseTenant(ctx, t); err != nil {
-		return err
-	}
-	if err := k.RejoinTenant(ctx, t); err != nil {
-		return err
-	}
-	k.say("its Tenant is bound to it, and its agent is at work; what the backup has is applied …")
-	if err := t.Apply(ctx, saved...); err != nil {
-		return err
-	}
-	if err := awaitAddresses(ctx, k.Fleet, t, before); err != nil {
-		return err
-	}
-	k.say("the Services of %s are there again, each with its address", t.Name())
-	return nil
-}
-
-// shown counts the LoadBalancers whose status has an address.
-func (k *keys) shown(ctx context.Context) (n int, err error) {
+// countAllocated counts the LoadBalancers that have an address.
+func (k *keyHandler) countAllocated(ctx context.Context) (n int, err error) {
 	list := &clusterv1.LoadBalancerList{}
 	err = k.Hub.API.List(ctx, list)
 	for _, l := range list.Items {

@@ -16,133 +16,108 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// liveRate is the requests a second that each served port gets in the live view.
-const liveRate = 40
+const (
+	// requestRate is the number of requests per second that the live view sends to each port.
+	requestRate = 40
+	// maxStreams limits the ports that receive requests, so that the view cannot overload the machine.
+	maxStreams = 16
+)
 
-// liveMost is how many ports get requests at the same time: more, and the live view is what the machine is busy with.
-const liveMost = 16
-
-// Run starts the fleet and the examples, tells a person what to try, and shows what
-// happens until ctx ends. It then removes all it made.
+// Run starts the fleet with an example Service per tenant and shows live traffic until ctx is
+// canceled.
 func Run(ctx context.Context, o Options) error {
-	began := time.Now()
-	out := &screen{out: o.Out, redraws: o.Screen}
-	say := out.say
-	f, err := fleet.Start(ctx, o.fleet(say))
-	keep := o.Keep
-	defer func() {
-		say("cleaning up …")
-		end(f, keep, say)
-	}()
-	if err != nil {
-		keep = true
-		return fmt.Errorf("%w\nlogs are in %s", err, f.Dir)
-	}
-	for _, t := range f.Tenants {
-		objects, err := f.Network.Example("web.yaml")
-		if err != nil {
-			return err
+	out := &screen{out: o.Out, terminal: o.Terminal}
+	return withFleet(ctx, o, out, nil, func(f *fleet.Fleet) error {
+		for _, tenant := range f.Tenants {
+			if err := f.ApplyExample(ctx, tenant.Cluster, "web.yaml"); err != nil {
+				return err
+			}
 		}
-		if err := t.Apply(ctx, objects...); err != nil {
-			return err
+		printInstructions(out, f)
+		keys := &keyHandler{Fleet: f, out: out}
+		var listener sync.WaitGroup
+		defer listener.Wait()
+		if o.Keys != nil {
+			out.printf("%s", keyHelp)
+			listener.Go(func() { keys.listen(ctx, o.Keys) })
 		}
-	}
-	k, offers := &keys{Fleet: f, say: say}, ""
-	if o.Keys != nil {
-		offers = k.offers()
-	}
-	say("ready after %s\n%s", time.Since(began).Round(100*time.Millisecond), invitation(f, offers))
-	v := &view{Fleet: f, screen: out, generator: traffic.NewGenerator(), served: map[servedPort]*live{}, unsure: k.replacing.Load}
-	defer v.generator.Stop()
-	if o.Keys == nil {
-		return v.run(ctx)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var listening sync.WaitGroup
-	listening.Go(func() { k.listen(ctx, o.Keys) })
-	defer listening.Wait() // before the fleet ends
-	defer cancel()
-	return v.run(ctx)
+		out.printf("Press Ctrl-C to stop the demo.\n")
+		v := &view{Fleet: f, screen: out, generator: traffic.NewGenerator(), streams: map[servicePort]*stream{}, hubIncomplete: keys.replacingHub.Load}
+		defer v.generator.Stop()
+		v.run(ctx)
+		out.printf("Cleaning up ...")
+		return nil
+	})
 }
 
-// invitation is what a person can do now, with the keys that are offered.
-func invitation(f *fleet.Fleet, offers string) string {
-	t := f.Tenants[0]
-	where := ""
+func printInstructions(out *screen, f *fleet.Fleet) {
+	out.printf("Kubeconfigs:\n  %-8s %s", "hub", f.Hub.Kubeconfig())
+	for _, tenant := range f.Tenants {
+		out.printf("  %-8s %s", tenant.Name(), tenant.Kubeconfig())
+	}
+	curl := "curl"
 	if path := f.ClientsNamespace(f.Proxies[0]); path != "" {
-		where = fmt.Sprintf(`
-Addresses are served in network namespaces of this demo. As a client of %s:
-  nsenter --net=%s curl http://ADDRESS:8080/
-`, f.Proxies[0].Name, path)
+		curl = "nsenter --net=" + path + " curl"
 	}
-	return fmt.Sprintf(`
-kubeconfigs   hub      %s
-              %s  %s
-              %s  %s
-logs          %s/*.log
-
-Three things to try in another terminal:
+	out.printf(`
+Try this in another terminal:
   export KUBECONFIG=%s
-  kubectl annotate node node-2 hollow.fairlead.dev/state=dead      # a node dies; …state- brings it back
-  kubectl scale deployment web --replicas=6                         # Pods come and go
-  kubectl expose deployment web --name=shop --type=LoadBalancer --port=80 --target-port=8080
-  kubectl describe service shop                                     # where it is served or, on builtin, why port 80 may not be bound
-%s
-%s
-Ctrl-C ends the demo.
-`, f.Hub.Kubeconfig(), f.Tenants[0].Name(), f.Tenants[0].Kubeconfig(), f.Tenants[1].Name(), f.Tenants[1].Kubeconfig(), f.Dir, t.Kubeconfig(), where, offers)
+  kubectl scale deployment web --replicas=6
+  kubectl expose deployment web --name=shop --type=LoadBalancer --port=8080
+  kubectl describe service shop
+  %s http://ADDRESS:8080/
+`, f.Tenants[0].Kubeconfig(), curl)
 }
 
-// view is what a person sees.
+// view sends requests to every load balancer and displays the results as a table.
 type view struct {
 	*fleet.Fleet
-	screen    *screen
-	generator *traffic.Generator
-	served    map[servedPort]*live
-	// unsure tells that what the hub lists is not all that there is.
-	unsure func() bool
-	// balancers and groups are what the hub said last when it was sure.
+	screen        *screen
+	generator     *traffic.Generator
+	streams       map[servicePort]*stream
+	hubIncomplete func() bool
+	// balancers and groups are the last complete state read from the hub.
 	balancers clusterv1.LoadBalancerList
 	groups    v1alpha1.TargetGroupList
 }
 
-// servedPort is one port of one LoadBalancer.
-type servedPort struct {
+// servicePort is one port of one LoadBalancer.
+type servicePort struct {
 	tenant, service string
 	address         netip.Addr
 	port            uint16
 }
 
-func (s servedPort) String() string { return fmt.Sprintf("%s/%s:%d", s.tenant, s.service, s.port) }
+func (s servicePort) String() string { return fmt.Sprintf("%s/%s:%d", s.tenant, s.service, s.port) }
 
-// live is the traffic to one of them.
-type live struct {
+// stream is the traffic to one port.
+type stream struct {
 	remove func()
-	before map[string]traffic.Count // by way, a second ago
+	before map[string]traffic.Count // By proxy, at the previous refresh.
 }
 
-func (v *view) run(ctx context.Context) error {
+func (v *view) run(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-ticker.C:
-			rows, err := v.look(ctx)
+			rows, err := v.refresh(ctx)
 			if ctx.Err() != nil {
-				return nil
+				return
 			}
 			if err != nil {
-				rows = append(rows, "the hub does not answer, this is what it said last: "+err.Error())
+				rows = append(rows, "The hub is unreachable; showing its last known state: "+err.Error())
 			}
 			v.screen.show(rows)
 		}
 	}
 }
 
-// look reads the hub, sends traffic to what is served there, and returns the rows to show.
-func (v *view) look(ctx context.Context) ([]string, error) {
+// refresh reads the hub, starts and stops streams, and returns the table rows.
+func (v *view) refresh(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 800*time.Millisecond)
 	defer cancel()
 	balancers, groups := &clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}
@@ -150,20 +125,20 @@ func (v *view) look(ctx context.Context) ([]string, error) {
 	if errHub == nil {
 		errHub = v.Hub.API.List(ctx, groups)
 	}
-	sure := errHub == nil && !v.unsure()
-	if sure {
+	complete := errHub == nil && !v.hubIncomplete()
+	if complete {
 		v.balancers, v.groups = *balancers, *groups
 	}
-	members := map[string]string{}
+	targets := map[string]string{}
 	for _, g := range v.groups.Items {
-		members[g.Namespace] = g.Status.Members
+		targets[g.Namespace] = g.Status.Members
 	}
 	counts := map[string][]traffic.Count{}
 	for _, c := range v.generator.Counts() {
 		counts[c.Service] = append(counts[c.Service], c)
 	}
-	rows := []string{fmt.Sprintf("%-24s %-12s %-8s %-10s %s", "SERVICE", "ADDRESS", "MEMBERS", "REQUESTS/S", "FAILED SO FAR, BY PROXY")}
-	seen := map[servedPort]bool{}
+	rows := []string{fmt.Sprintf("%-24s %-12s %-8s %-10s %s", "SERVICE", "ADDRESS", "TARGETS", "REQUESTS/S", "FAILURES BY PROXY")}
+	seen := map[servicePort]bool{}
 	for _, b := range v.balancers.Items {
 		name := b.Name
 		if origin := b.Annotations[v1alpha1.AnnotationOrigin]; origin != "" {
@@ -174,10 +149,10 @@ func (v *view) look(ctx context.Context) ([]string, error) {
 			address = b.Status.Addresses[0].Value
 		}
 		for _, port := range b.Spec.Ports {
-			key := servedPort{tenant: b.Namespace, service: name, port: uint16(port.Port)}
-			row := fmt.Sprintf("%-24s %-12s %-8s ", key, address, members[b.Namespace])
-			if why := unserved(&b, port.Port); why != "" {
-				rows = append(rows, row+why)
+			key := servicePort{tenant: b.Namespace, service: name, port: uint16(port.Port)}
+			row := fmt.Sprintf("%-24s %-12s %-8s ", key, address, targets[b.Namespace])
+			if problem := portProblem(&b, port.Port); problem != "" {
+				rows = append(rows, row+problem)
 				continue
 			}
 			if a, err := netip.ParseAddr(address); err == nil {
@@ -187,15 +162,15 @@ func (v *view) look(ctx context.Context) ([]string, error) {
 			}
 		}
 	}
-	if sure {
-		v.forget(seen)
+	if complete {
+		v.prune(seen)
 	}
 	slices.Sort(rows[1:])
 	return rows, errHub
 }
 
-// unserved returns why a port is not served, or "".
-func unserved(b *clusterv1.LoadBalancer, port int32) string {
+// portProblem returns the reason why a port is not ready, or "".
+func portProblem(b *clusterv1.LoadBalancer, port int32) string {
 	for _, p := range b.Status.Ports {
 		if p.Port == port && p.Error != "" {
 			return p.Error + ": " + p.Message
@@ -204,26 +179,23 @@ func unserved(b *clusterv1.LoadBalancer, port int32) string {
 	ready := meta.FindStatusCondition(b.Status.Conditions, clusterv1.ConditionReady)
 	switch {
 	case ready == nil:
-		return "…"
+		return "pending"
 	case ready.Status != "True":
 		return ready.Reason + ": " + ready.Message
 	}
 	return ""
 }
 
-// traffic sends requests to a port if nobody does yet, and says how they fare.
-func (v *view) traffic(key servedPort, counts []traffic.Count) string {
-	l := v.served[key]
-	if l == nil && len(v.served) >= liveMost {
-		return fmt.Sprintf("served; not tried, for %d others are", liveMost)
+// traffic returns the request statistics of a port. It starts a stream if there is none.
+func (v *view) traffic(key servicePort, counts []traffic.Count) string {
+	l := v.streams[key]
+	if l == nil && len(v.streams) >= maxStreams {
+		return fmt.Sprintf("ready (the demo sends traffic to only %d ports)", maxStreams)
 	}
 	if l == nil {
-		s := traffic.Service{Name: key.String(), Rate: liveRate}
-		for _, p := range v.Proxies {
-			s.Ways = append(s.Ways, p.Way(key.address, key.port))
-		}
-		v.served[key] = &live{remove: v.generator.Add(context.Background(), s), before: map[string]traffic.Count{}}
-		return "…"
+		s := traffic.Service{Name: key.String(), Rate: requestRate, Ways: v.Routes(key.address, key.port)}
+		v.streams[key] = &stream{remove: v.generator.Add(context.Background(), s), before: map[string]traffic.Count{}}
+		return "pending"
 	}
 	sent, failed := int64(0), []string{}
 	for _, c := range counts {
@@ -234,12 +206,12 @@ func (v *view) traffic(key servedPort, counts []traffic.Count) string {
 	return fmt.Sprintf("%-10d %s", sent, strings.Join(failed, "  "))
 }
 
-// forget stops the traffic to what is no longer served.
-func (v *view) forget(seen map[servedPort]bool) {
-	for key, l := range v.served {
+// prune stops the streams of ports that were removed or are no longer ready.
+func (v *view) prune(seen map[servicePort]bool) {
+	for key, l := range v.streams {
 		if !seen[key] {
-			go l.remove() // waits for answers that are out
-			delete(v.served, key)
+			go l.remove() // Blocks until pending requests finish.
+			delete(v.streams, key)
 		}
 	}
 }

@@ -5,17 +5,17 @@ import (
 	"testing"
 )
 
-func TestOnlySoManyPortsAreTriedAtOnce(t *testing.T) {
+func TestViewLimitsStreams(t *testing.T) {
 	t.Parallel()
-	v := &view{served: map[servedPort]*live{}}
-	for port := range uint16(liveMost) {
-		v.served[servedPort{port: port}] = &live{}
+	v := &view{streams: map[servicePort]*stream{}}
+	for port := range uint16(maxStreams) {
+		v.streams[servicePort{port: port}] = &stream{}
 	}
-	// A generator would have been used for one more: there is none.
-	if row := v.traffic(servedPort{port: 999}, nil); !strings.Contains(row, "not tried") || len(v.served) != liveMost {
-		t.Errorf("%q, %d are tried", row, len(v.served))
+	// The view has no generator, so starting another stream would panic.
+	if row := v.traffic(servicePort{port: 999}, nil); !strings.Contains(row, "to only") || len(v.streams) != maxStreams {
+		t.Errorf("got row %q and %d streams", row, len(v.streams))
 	}
-	if row := v.traffic(servedPort{port: 1}, nil); strings.Contains(row, "not tried") {
-		t.Errorf("one that is tried: %q", row)
+	if row := v.traffic(servicePort{port: 1}, nil); strings.Contains(row, "to only") {
+		t.Errorf("got row for an active stream: %q", row)
 	}
 }

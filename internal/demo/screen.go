@@ -7,32 +7,32 @@ import (
 	"sync"
 )
 
-// width of a screen's lines: what is longer would wrap, and be redrawn wrongly.
+// width is the maximum row length. Rows that wrap cannot be redrawn in place.
 const width = 118
 
-// screen is where the person reads. It is safe for concurrent use.
+// screen prints messages and a table. It is safe for concurrent use.
 type screen struct {
 	out io.Writer
-	// redraws says that show may redraw its lines in place.
-	redraws bool
+	// terminal is true if the table can be redrawn in place.
+	terminal bool
 
 	mu    sync.Mutex
-	shown int // lines that the last show took, if nothing was said since
+	shown int // The height of the table, or 0 if a message was printed below it.
 }
 
-// say prints a line that stays.
-func (s *screen) say(format string, args ...any) {
+// printf prints a line that the table will not overwrite.
+func (s *screen) printf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.shown = 0
 	fmt.Fprintf(s.out, format+"\n", args...)
 }
 
-// show prints a head and rows: on a terminal over the last ones, else the rows in one line.
+// show redraws the table, whose first row is the header. Without a terminal it prints one line.
 func (s *screen) show(rows []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.redraws {
+	if !s.terminal {
 		parts := []string{}
 		for _, r := range rows[1:] {
 			parts = append(parts, strings.Join(strings.Fields(r), " "))

@@ -5,24 +5,24 @@ import (
 	"testing"
 )
 
-func TestScreenRedrawsItsLastRowsOnly(t *testing.T) {
+func TestScreenRedrawsOnlyTheTable(t *testing.T) {
 	t.Parallel()
 	out := &strings.Builder{}
-	s := &screen{out: out, redraws: true}
+	s := &screen{out: out, terminal: true}
 	s.show([]string{"head", "a"})
 	s.show([]string{"head", "b"})
 	if !strings.Contains(out.String(), "\x1b[2A") {
 		t.Errorf("no redraw of two lines in %q", out.String())
 	}
 	out.Reset()
-	s.say("edge-1 died")
+	s.printf("edge-1 died")
 	s.show([]string{"head", "c"})
 	if strings.Contains(out.String(), "A") {
-		t.Errorf("what was said is drawn over: %q", out.String())
+		t.Errorf("the table overwrote a message: %q", out.String())
 	}
 }
 
-func TestWithoutATerminalAnUpdateIsALine(t *testing.T) {
+func TestScreenPrintsOneLineWithoutTerminal(t *testing.T) {
 	t.Parallel()
 	out := &strings.Builder{}
 	s := &screen{out: out}

@@ -1,2 +1,2 @@
-// Package e2e tests the whole: real API servers, real processes, real traffic.
+// Package e2e tests the demo with real API servers, processes and traffic.
 package e2e

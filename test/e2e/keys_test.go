@@ -17,7 +17,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// page is what a person has read, and can be waited for.
+// page records the demo's output.
 type page struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -30,20 +30,20 @@ func (p *page) Write(b []byte) (int, error) {
 	return p.text.Write(b)
 }
 
-// has looks for what is said after what was found last, and goes on behind it.
+// has searches the output after the previous match.
 func (p *page) has(what string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rest := p.text.String()[p.read:]
 	i := strings.Index(rest, what)
 	if i < 0 {
-		return fmt.Errorf("since %q nothing says so", rest[:min(len(rest), 500)])
+		return fmt.Errorf("not found in %q", rest[:min(len(rest), 500)])
 	}
 	p.read += i + len(what)
 	return nil
 }
 
-// TestKeys presses each key of the live demo, as a person may, and reads what the demo says. What becomes of requests is judged by TestStory.
+// TestKeys presses each key and checks the output. test/survival checks the effect on traffic.
 func TestKeys(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -52,8 +52,8 @@ func TestKeys(t *testing.T) {
 	out := &page{}
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	self := kubetest.Build(t, "cmd/fairlead")
-	go func() { ended <- demo.Run(running, demo.Options{Self: self, Keys: keys, Out: out}) }()
+	binary := kubetest.Build(t, "cmd/fairlead")
+	go func() { ended <- demo.Run(running, demo.Options{Binary: binary, Keys: keys, Out: out}) }()
 	defer func() {
 		stop()
 		if err := <-ended; err != nil {
@@ -69,27 +69,27 @@ func TestKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	await("Keys;")
+	await("Keys:")
 	await("edge-1 0 edge-2 0") // requests are shown
-	for _, x := range []struct{ key, said string }{
-		{"p", "edge-2 does not reach the hub any more"},
-		{"r", "first"}, // is refused while a proxy is cut off
-		{"p", "edge-2 reaches the hub again"},
-		{"n", "node-2 of prod-eu has died"},
-		{"d", "node-3 of prod-eu drains"},
-		{"h", "the hub is away"},
-		{"", "this is what it said last"},
-		{"h", "the hub is back"},
-		{"d", "node-3 of prod-eu gets new connections again"},
-		{"n", "node-2 of prod-eu is back"},
-		{"b", "the Services of prod-us are there again"},
-		{"r", "the new hub knows all that is served"},
-		{"?", "Keys;"},
+	for _, x := range []struct{ key, want string }{
+		{"p", "Disconnected edge-2"},
+		{"r", "first"}, // Rejected while a proxy is disconnected.
+		{"p", "Reconnected edge-2"},
+		{"n", "Stopped node-2"},
+		{"d", "Draining node-3"},
+		{"h", "Stopped the hub"},
+		{"", "last known state"},
+		{"h", "Started the hub"},
+		{"d", "node-3 receives new connections again"},
+		{"n", "Started node-2"},
+		{"b", "Restored prod-us"},
+		{"r", "The new hub recovered"},
+		{"?", "Keys:"},
 	} {
 		if _, err := io.WriteString(press, x.key); err != nil {
 			t.Fatal(err)
 		}
-		await(x.said)
+		await(x.want)
 	}
 	await("prod-us/web:8080 127.80.")
 }

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
-	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -21,7 +20,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -29,16 +27,14 @@ import (
 const (
 	namespace = "default"
 	// webPort is the port of all Services here.
-	webPort = 8080
+	webPort = fleet.WebPort
 )
 
 // serveWeb makes the examples' Pods and Service in each tenant, and waits for answers through each proxy.
 func (w *world) serveWeb(t *testing.T) {
 	t.Helper()
-	objects, err := w.Network.Example("web.yaml")
-	must(t, err)
 	for _, tenant := range w.Tenants {
-		must(t, tenant.Apply(t.Context(), copies(objects)...))
+		must(t, w.ApplyExample(t.Context(), tenant.Cluster, "web.yaml"))
 	}
 	for _, tenant := range w.Tenants {
 		eventually(t, soon, "the Pods of "+tenant.Name(), func(ctx context.Context) error {
@@ -57,36 +53,12 @@ func (w *world) serveWeb(t *testing.T) {
 	}
 }
 
-func copies(objects []*unstructured.Unstructured) []*unstructured.Unstructured {
-	out := []*unstructured.Unstructured{}
-	for _, o := range objects {
-		out = append(out, o.DeepCopy())
-	}
-	return out
-}
-
-// newService is a Service over the example's Pods; class "": the Tenant's.
-func newService(name, class string) *v1.Service {
-	s := &v1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
-		Spec: v1.ServiceSpec{
-			Type: v1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
-			Ports: []v1.ServicePort{{Name: "http", Port: webPort}},
-		},
-	}
-	if class != "" {
-		class = "fairlead.dev/" + class
-		s.Spec.LoadBalancerClass = &class
-	}
-	return s
-}
-
 // makeService makes a Service, once one of the same name that was deleted is gone.
 func makeService(t *testing.T, tenant *fleet.Tenant, name, class string) {
 	t.Helper()
 	eventually(t, soon, fmt.Sprintf("%s's Service %s to be made", tenant.Name(), name), func(ctx context.Context) error {
 		old := &v1.Service{}
-		err := tenant.API.Create(ctx, newService(name, class))
+		err := tenant.API.Create(ctx, fleet.WebService(name, class))
 		if !apierrors.IsAlreadyExists(err) {
 			must(t, err)
 			return nil
@@ -134,15 +106,9 @@ func awaitAddress(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 
 // answers asks through each front once; each answer must be of a Pod of this tenant.
 func answers(ctx context.Context, tenant *fleet.Tenant, a netip.Addr, fronts ...front) error {
-	allow := tenant.Pods.Allow("web")
 	for _, f := range fronts {
-		way, began := f.Way(a, webPort), time.Now()
-		answer, err := way.Ask(ctx, "/")
-		if err != nil {
-			return fmt.Errorf("%s through %s: %w", a, way.Name, err)
-		}
-		if why := allow(answer.Identity, began); why != "" {
-			return fmt.Errorf("%s through %s: %s", a, way.Name, why)
+		if _, err := tenant.Request(ctx, f.Way(a, webPort), v1.ProtocolTCP, "web"); err != nil {
+			return err
 		}
 	}
 	return nil

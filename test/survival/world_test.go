@@ -152,11 +152,16 @@ func (w *world) services(fronts []front, held [2]int) []traffic.Service {
 // measure judges the traffic of both tenants around an event.
 func (w *world) measure(t *testing.T, fronts []front, held [2]int, event func()) []traffic.Report {
 	t.Helper()
+	return measureServices(t, w.services(fronts, held), event)
+}
+
+func measureServices(t *testing.T, services []traffic.Service, event func()) []traffic.Report {
+	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	g := traffic.NewGenerator()
 	defer g.Stop()
-	for _, s := range w.services(fronts, held) {
+	for _, s := range services {
 		g.Add(ctx, s)
 	}
 	reports, err := g.Around(ctx, func(context.Context) error {
@@ -211,6 +216,13 @@ func (w *world) onlyBetween(t *testing.T, r *traffic.Report, from, to time.Time)
 	}
 	if why := r.OnlyBetween(from, to); why != "" {
 		t.Error(why)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package fleet starts a whole fleet on this machine, of real processes: a hub and
 // tenant clusters with hollow nodes, the manager, an agent a tenant, and two proxies.
-// The demo tells its story on one, and the benchmark measures one.
+// The demo, the benchmark and the end-to-end tests use it.
 //
 //	Options ─▶ control planes ─▶ kinds, roles ─▶ manager ─▶ examples/hub.yaml ─▶ agents, proxies ─▶ Fleet
 //

@@ -171,21 +171,17 @@ func Start(ctx context.Context, o Options) (*Fleet, error) {
 		doing string
 		do    func(context.Context) error
 	}{
-		{"making room", f.makeRoom},
+		{"preparing the network and data directory", f.makeRoom},
 		{fmt.Sprintf("starting a hub and %d tenant clusters of %d nodes each", o.Tenants, nodeCount), f.startClusters},
-		{"installing kinds and roles", f.install},
+		{"installing CRDs and RBAC roles", f.install},
 		{"starting the manager", f.startManager},
 		{"applying examples/hub.yaml: pools, classes, tenants", f.applyHub},
 		{"starting an agent in each tenant, and two proxies", f.startAgentsAndProxies},
-		{"waiting until all nodes are known to the hub, and both proxies serve", f.awaitReady},
+		{"waiting for the agents and proxies to become ready", f.awaitReady},
 	} {
-		began := time.Now()
-		o.Say("  %s …", step.doing)
+		o.Say("  %s ...", step.doing)
 		if err := step.do(ctx); err != nil {
 			return f, fmt.Errorf("%s: %w", step.doing, err)
-		}
-		if took := time.Since(began); took > time.Second {
-			o.Say("    %s", took.Round(100*time.Millisecond))
 		}
 	}
 	return f, nil
@@ -269,11 +265,7 @@ func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tena
 }
 
 func (f *Fleet) applyHub(ctx context.Context) error {
-	objects, err := f.Network.Example("hub.yaml")
-	if err != nil {
-		return err
-	}
-	return f.Hub.Apply(ctx, objects...)
+	return f.ApplyExample(ctx, f.Hub, "hub.yaml")
 }
 
 // awaitReady waits until the agents have told the hub of their nodes, and the proxies have applied what there is.
@@ -322,7 +314,7 @@ func (f *Fleet) died(p *Program, err error) {
 	f.mu.Lock()
 	f.deaths = append(f.deaths, what)
 	f.mu.Unlock()
-	f.options.Say("  %s; it is restarted in %s, as systemd would do", what, restartAfter)
+	f.options.Say("  %s; restarting it in %s", what, restartAfter)
 	if f.options.Died != nil {
 		f.options.Died(what)
 	}

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/test/framework/testkit"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,20 +19,54 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// LoseTenant has a tenant's cluster be lost for good, with its agent. Another one takes its place, with no object but its nodes.
-func (f *Fleet) LoseTenant(ctx context.Context, t *Tenant) error {
+// ReplaceTenant replaces a tenant's cluster with an empty one, connects it to the hub, calls
+// beforeRestore, and restores the default namespace from a backup. It then waits until every
+// Service has its previous address.
+func (f *Fleet) ReplaceTenant(ctx context.Context, t *Tenant, beforeRestore func()) error {
+	services := &v1.ServiceList{}
+	saved, err := t.backup(ctx, v1.NamespaceDefault)
+	if err := errors.Join(err, t.API.List(ctx, services, client.InNamespace(v1.NamespaceDefault))); err != nil {
+		return err
+	}
 	if err := t.Agent.Stop(ctx); err != nil {
 		return err
 	}
 	if err := t.Lose(ctx); err != nil {
 		return err
 	}
-	return t.Pods.anew(ctx, t.Cluster)
+	if err := t.Pods.anew(ctx, t.Cluster); err != nil {
+		return err
+	}
+	if err := f.rejoinTenant(ctx, t); err != nil {
+		return err
+	}
+	beforeRestore()
+	if err := t.Apply(ctx, saved...); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return testkit.Poll(ctx, 20*time.Millisecond, "the Services to get their previous addresses", func(ctx context.Context) error {
+		for _, old := range services.Items {
+			want := old.Status.LoadBalancer.Ingress
+			if len(want) == 0 || old.DeletionTimestamp != nil {
+				continue
+			}
+			s, err := t.Service(ctx, old.Name)
+			if err != nil {
+				return err
+			}
+			if got := s.Status.LoadBalancer.Ingress; len(got) == 0 || got[0].IP != want[0].IP {
+				return fmt.Errorf("service %s has %v, want %s", s.Name, got, want[0].IP)
+			}
+		}
+		return nil
+	})
 }
 
-// RejoinTenant does what docs/api.md has a person do where another cluster replaces a tenant's: the agent's identity is made there,
+// rejoinTenant does what docs/api.md has a person do where another cluster replaces a tenant's: the agent's identity is made there,
 // the Tenant is bound to it, and its agent starts.
-func (f *Fleet) RejoinTenant(ctx context.Context, t *Tenant) error {
+func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	if err := rbac.InstallTenant(ctx, t.RESTConfig()); err != nil {
 		return err
 	}
@@ -53,9 +89,9 @@ func (f *Fleet) RejoinTenant(ctx context.Context, t *Tenant) error {
 	return t.Agent.Start()
 }
 
-// Backup is a cluster's Deployments and Services of a namespace that stay there, as backup tools keep them: without identity and status, and without
+// backup is a cluster's Deployments and Services of a namespace that stay there, as backup tools keep them: without identity and status, and without
 // what a cluster chooses for itself, node ports included.
-func (c *Cluster) Backup(ctx context.Context, namespace string) ([]*unstructured.Unstructured, error) {
+func (c *Cluster) backup(ctx context.Context, namespace string) ([]*unstructured.Unstructured, error) {
 	deployments, services := &appsv1.DeploymentList{}, &v1.ServiceList{}
 	err := errors.Join(c.API.List(ctx, deployments, client.InNamespace(namespace)), c.API.List(ctx, services, client.InNamespace(namespace)))
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package testkit turns the `kube` binary (hack/kube) into real control planes with
-// hollow nodes, for tests, benchmarks and `fairlead demo`, and supervises processes.
+// hollow nodes, for tests, benchmarks and the demo, and supervises processes.
 //
 //	Options ──Start──▶ ControlPlane: etcd, kube-apiserver, controllers as processes
 //	NodeSpec ─StartNodes──▶ hollow Nodes, Pods and NodePorts, one process a control plane

@@ -1,0 +1,67 @@
+// Package demo runs a hub, two tenant clusters and two proxies on the local machine. Run shows live
+// traffic and lets the user inject faults. Tour verifies the main features and exits.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/testkit"
+)
+
+// Options configures Run and Tour.
+type Options struct {
+	// Binary is the path of the fairlead binary.
+	Binary string
+	// KubeBinary is the path of the kube binary. It defaults to $FAIRLEAD_KUBE or bin/kube.
+	KubeBinary string
+	// Dataplane defaults to builtin. Other data planes run in network namespaces and need root.
+	Dataplane string
+	// Dir is an empty directory for data, logs and kubeconfigs. It defaults to a temporary one.
+	Dir string
+	// Keep retains the temporary directory. It is always retained after a failure.
+	Keep bool
+	// Out receives all output.
+	Out io.Writer
+	// Terminal is true if Out supports ANSI escape sequences.
+	Terminal bool
+	// Keys, if set, supplies key presses to Run.
+	Keys io.Reader
+}
+
+// withFleet starts a fleet, calls run and cleans up. onCrash, if set, is called when a process
+// exits unexpectedly.
+func withFleet(ctx context.Context, o Options, out *screen, onCrash func(string), run func(*fleet.Fleet) error) error {
+	start := time.Now()
+	f, err := fleet.Start(ctx, fleet.Options{
+		Self: o.Binary, KubeBinary: o.KubeBinary, Dir: o.Dir, Tenants: 2, Fairness: true,
+		Dataplane: o.Dataplane, Namespaces: o.Dataplane != "" && o.Dataplane != "builtin",
+		Say: out.printf, Died: onCrash,
+	})
+	if err == nil {
+		out.printf("Ready after %s. Logs are in %s.\n", time.Since(start).Round(time.Second), f.Dir)
+		if err = run(f); err != nil {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+			defer cancel()
+			err = errors.Join(err, f.Dump(ctx))
+		}
+	}
+	if err = errors.Join(err, f.Stop()); err != nil {
+		return fmt.Errorf("%w\nlogs are in %s", err, f.Dir)
+	}
+	if o.Keep {
+		return nil
+	}
+	return f.Remove()
+}
+
+// waitFor polls until check succeeds, for at most a minute.
+func waitFor(ctx context.Context, description string, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return testkit.Poll(ctx, 20*time.Millisecond, description, check)
+}

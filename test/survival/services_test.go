@@ -1,0 +1,148 @@
+//go:build long
+
+package survival
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/traffic"
+	appsv1 "k8s.io/api/apps/v1"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// localPodMoves checks that no request fails while the only Pod of a Service with
+// externalTrafficPolicy Local moves to another node.
+func localPodMoves(t *testing.T, w *world) {
+	tenant := w.Tenants[1]
+	must(t, w.ApplyExample(t.Context(), tenant.Cluster, "local.yaml"))
+	address := awaitAddress(t, tenant, "local")
+	service, err := tenant.Service(t.Context(), "local")
+	must(t, err)
+	check := fmt.Sprintf("HTTP:%d/healthz", service.Spec.HealthCheckNodePort)
+	waitForUnhealthy := func(want ...string) {
+		for _, proxy := range w.Proxies {
+			eventually(t, soon, proxy.Name+" to find the Pod's node", func(ctx context.Context) error {
+				report := &v1alpha1.ProxyReport{}
+				if err := w.Hub.API.Get(ctx, client.ObjectKey{Namespace: tenant.Name(), Name: proxy.Name}, report); err != nil {
+					return err
+				}
+				var got []string
+				for _, m := range report.Members {
+					if m.Check == check && m.State == v1alpha1.ReportedUnhealthy {
+						got = append(got, m.Target)
+					}
+				}
+				if slices.Sort(got); !slices.Equal(got, want) {
+					return fmt.Errorf("unhealthy nodes: got %v, want %v", got, want)
+				}
+				return nil
+			})
+		}
+	}
+	waitForUnhealthy("node-2", "node-3")
+	reports := measureServices(t, []traffic.Service{{
+		Name: "local", Ways: w.Routes(address, webPort), Rate: rate, Held: 20, Allow: tenant.Pods.AllowEnding("local", detectionTime),
+	}}, func() {
+		mergePatch(t, tenant, &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "local"}},
+			`{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"node-3"}}}}}`)
+		waitForUnhealthy("node-1", "node-2")
+	})
+	w.nothingFailed(t, &reports[0])
+	if pods := reports[0].Pods; len(pods) != 2 {
+		t.Errorf("got responses from %v, want the old and the new Pod", pods)
+	}
+}
+
+// serviceRemoved checks that an address refuses connections one second after its Service is deleted
+// or changes to type ClusterIP.
+func serviceRemoved(t *testing.T, w *world) {
+	tenant := w.Tenants[0]
+	for _, remove := range []func(){
+		func() { deleteService(t, tenant, "removed") },
+		func() { mergePatch(t, tenant, fleet.WebService("removed", ""), `{"spec":{"type":"ClusterIP"}}`) },
+	} {
+		makeService(t, tenant, "removed", "")
+		address := awaitAddress(t, tenant, "removed")
+		awaitAnswers(t, tenant, address, w.all()...)
+		remove()
+		pause(t, time.Second)
+		must(t, refuses(t.Context(), address, w.all()...))
+	}
+}
+
+// hubService checks that a Service with the class in examples/hub-service.yaml gets the cluster IP
+// of a Service in the hub.
+func hubService(t *testing.T, w *world) {
+	tenant := w.Tenants[0]
+	must(t, w.ApplyExample(t.Context(), w.Hub, "hub-service.yaml"))
+	makeService(t, tenant, "via-hub", "hub")
+	address := awaitAddress(t, tenant, "via-hub")
+	balancer, err := w.LoadBalancerOf(t.Context(), tenant, "via-hub")
+	must(t, err)
+	service := &v1.Service{}
+	must(t, w.Hub.API.Get(t.Context(), client.ObjectKeyFromObject(balancer), service))
+	if service.Spec.ClusterIP != address.String() {
+		t.Errorf("got address %s, want %s", address, service.Spec.ClusterIP)
+	}
+}
+
+// dualStackAndSourceIP checks TCP and UDP in both IP families. Pods must see the client's IP only
+// if the class preserves it.
+func dualStackAndSourceIP(t *testing.T, w *world) {
+	tenant := w.Tenants[1]
+	for _, file := range []string{"dns.yaml", "dual-stack.yaml", "client-address.yaml"} {
+		must(t, w.ApplyExample(t.Context(), tenant.Cluster, file))
+	}
+	for name, preserve := range map[string]bool{"both": false, "seen": true} {
+		service := w.waitForService(t, tenant, name)
+		for i, family := range service.Spec.IPFamilies {
+			address := netip.MustParseAddr(service.Status.LoadBalancer.Ingress[i].IP)
+			if address.Is6() != (family == v1.IPv6Protocol) {
+				t.Errorf("Service %s: address %d is %s, want %s", name, i, address, family)
+			}
+			for _, port := range service.Spec.Ports {
+				for _, route := range w.Routes(address, uint16(port.Port)) {
+					conn, err := route.Dial(t.Context(), "udp", route.Address.String())
+					must(t, err)
+					source := netip.MustParseAddrPort(conn.LocalAddr().String()).Addr()
+					must(t, conn.Close())
+					// waitForService probes only the IPv4 node ports.
+					var response traffic.Answer
+					eventually(t, soon, "a response", func(ctx context.Context) (err error) {
+						response, err = tenant.Request(ctx, route, port.Protocol, "dns")
+						return err
+					})
+					if seen := netip.MustParseAddrPort(response.Client).Addr().Unmap(); (seen == source) != preserve {
+						t.Errorf("Service %s, %s: the Pod saw client %s as %s", name, port.Protocol, source, seen)
+					}
+				}
+			}
+		}
+	}
+}
+
+// proxyProtocolRejected checks that a Service reports a feature that the data plane lacks, and
+// works once it stops requesting the feature.
+func proxyProtocolRejected(t *testing.T, w *world) {
+	tenant, service := w.Tenants[0], fleet.WebService("proxied", "")
+	service.Annotations = map[string]string{v1alpha1.AnnotationProxyProtocol: "V2"}
+	must(t, tenant.API.Create(t.Context(), service))
+	eventually(t, soon, "reason NotSupported", func(ctx context.Context) error {
+		s, err := tenant.Service(ctx, service.Name)
+		if err == nil && !slices.ContainsFunc(s.Status.Conditions, func(c metav1.Condition) bool { return c.Reason == "NotSupported" }) {
+			return fmt.Errorf("conditions: %v", s.Status.Conditions)
+		}
+		return err
+	})
+	mergePatch(t, tenant, service, `{"metadata":{"annotations":null}}`)
+	awaitAnswers(t, tenant, awaitAddress(t, tenant, service.Name), w.all()...)
+}
