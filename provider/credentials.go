@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	capicontract "fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	corev1 "k8s.io/api/core/v1"
@@ -83,15 +84,15 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 	missing := func(format string, args ...any) (Credentials, string, *diag.Problem, error) {
 		return Credentials{}, "", diag.Problemf(contract.ReasonCredentialsNotFound, format, args...), nil
 	}
-	ref, found := referenceOf(cluster, "infrastructureRef")
-	n := slices.IndexFunc(r.InfraClusters, func(k InfraCluster) bool { return k.GroupKind == ref.GroupKind })
+	ref, found := capicontract.ReferenceOf(cluster, "infrastructureRef")
+	n := slices.IndexFunc(r.InfraClusters, func(k InfraCluster) bool { return k.GroupKind == ref.Kind })
 	if cluster != nil && (!found || n < 0) {
 		return Credentials{}, "", nil, nil
 	}
 	var infra *unstructured.Unstructured
 	if cluster != nil {
 		var err error
-		infra, err = r.read(ctx, ref.GroupKind, ref.namespace, ref.name)
+		infra, err = capicontract.Read(ctx, r.live, r.kinds, ref.Kind, cluster.GetNamespace(), ref.Name)
 		if apierrors.IsForbidden(err) {
 			return missing("Which credentials %s of Cluster %s names can't be read: %v. Give the provider that right, or name credentials in spec.credentialRef.", ref, cluster.GetName(), err)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	capicontract "fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -25,7 +26,7 @@ func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *u
 	}
 	p.refused = unknown
 	way := gate(said{
-		cluster: endpointOf(cluster), loadBalancer: value(l.Spec.Endpoint), own: value(spec.Endpoint),
+		cluster: capicontract.ValidEndpoint(cluster), loadBalancer: value(l.Spec.Endpoint), own: value(spec.Endpoint),
 		controlPlane: controlPlane, exists: spec.ID != "",
 	})
 	if way.wait != nil {

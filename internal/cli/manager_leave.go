@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
@@ -276,10 +275,8 @@ func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[ty
 	case c == nil:
 	case contract.IsPaused(c):
 		why = "its Cluster is paused"
-	default:
-		if _, moves := c.GetAnnotations()[clusterv1.MoveAnnotation]; moves {
-			why = "its Cluster moves to another hub"
-		}
+	case contract.IsMoving(c):
+		why = "its Cluster moves to another hub"
 	}
 	of[key] = why
 	return why, nil

@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	rules "fairlead.dev/fairlead/internal/capi/endpoint"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -45,15 +43,7 @@ func Get(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, key t
 	if err != nil || kind.Empty() {
 		return nil, err
 	}
-	c := &unstructured.Unstructured{}
-	c.SetGroupVersionKind(kind)
-	switch err := reader.Get(ctx, key, c); {
-	case apierrors.IsNotFound(err):
-		return nil, nil
-	case err != nil:
-		return nil, fmt.Errorf("reading Cluster %s: %w", key, err)
-	}
-	return c, nil
+	return getObject(ctx, reader, kind, key)
 }
 
 // OwnerOf names the Cluster that owns an object, as Cluster API notes on what a Cluster refers to; nil: none does.
@@ -77,35 +67,4 @@ func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o clie
 		return nil, err
 	}
 	return c, nil
-}
-
-// Leaving says that an object is being deleted, or moves to another hub.
-func Leaving(o client.Object) bool {
-	_, moving := o.GetAnnotations()[clusterv1.MoveAnnotation]
-	return o.GetDeletionTimestamp() != nil || moving
-}
-
-// IsPaused says that a Cluster, or what is its, is paused: by spec.paused, which a Cluster alone has, or by the annotation.
-func IsPaused(o client.Object) bool {
-	_, annotated := o.GetAnnotations()[clusterv1.PausedAnnotation]
-	c, ok := o.(*unstructured.Unstructured)
-	if !ok {
-		return annotated
-	}
-	inSpec, _, err := unstructured.NestedBool(c.Object, "spec", "paused")
-	return annotated || inSpec || err != nil
-}
-
-// Endpoint is the spec.controlPlaneEndpoint of a Cluster, an InfraCluster or a control plane object, or of none. What isn't as
-// the API has it counts as absent.
-func Endpoint(o *unstructured.Unstructured) rules.HostPort {
-	if o == nil {
-		return rules.HostPort{}
-	}
-	host, _, errHost := unstructured.NestedString(o.Object, "spec", "controlPlaneEndpoint", "host")
-	port, _, errPort := unstructured.NestedInt64(o.Object, "spec", "controlPlaneEndpoint", "port")
-	if errHost != nil || errPort != nil {
-		return rules.HostPort{}
-	}
-	return rules.HostPort{Host: host, Port: int32(port)}
 }

@@ -1,3 +1,4 @@
-// Package contract reads the Clusters of Cluster API for whoever serves a kind that they refer to: in the version that the hub
-// serves, from the API server itself, and only what the API promises. A hub may serve none.
+// Package contract reads the fields that Cluster API defines for Clusters, InfraClusters and
+// control plane objects. It supports v1beta1 and v1beta2, and hubs without Cluster API. A malformed
+// field counts as absent unless an accessor documents otherwise.
 package contract

@@ -37,13 +37,10 @@ func still(c *unstructured.Unstructured) string {
 	return ""
 }
 
-// endpointOf is what an object says in spec.controlPlaneEndpoint.
-func endpointOf(c *unstructured.Unstructured) rules.HostPort { return contract.Endpoint(c) }
-
 // surface writes host and port in one patch, if the Cluster or InfraCluster is still the one that was read.
 func (r *Reconciler) surface(ctx context.Context, c *unstructured.Unstructured, h rules.HostPort) error {
 	old := c.DeepCopy()
-	if err := unstructured.SetNestedMap(c.Object, map[string]any{"host": h.Host, "port": int64(h.Port)}, "spec", "controlPlaneEndpoint"); err != nil {
+	if err := contract.SetEndpoint(c, h); err != nil {
 		return fmt.Errorf("setting spec.controlPlaneEndpoint of %s %s/%s: %w", c.GetKind(), c.GetNamespace(), c.GetName(), err)
 	}
 	if err := r.Client.Patch(ctx, c, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {

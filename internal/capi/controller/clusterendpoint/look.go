@@ -3,7 +3,7 @@ package clusterendpoint
 import (
 	"context"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -29,24 +29,21 @@ func (r *Reconciler) Look(ctx context.Context, key types.NamespacedName) (Cluste
 	if err != nil || c == nil {
 		return Cluster{}, err
 	}
-	control, err := r.referred(ctx, c, "controlPlaneRef")
+	control, err := contract.Resolve(ctx, r.Reader, r.Kinds, c, "controlPlaneRef")
 	out := Cluster{Found: true, Still: standsStill(c), Leaving: c.GetDeletionTimestamp() != nil, Unread: err}
-	if o := control.object; o != nil {
+	if o := control.Object; o != nil {
 		out.Leaving = out.Leaving || o.GetDeletionTimestamp() != nil
 	}
-	out.Named = lifecycle.NamedBy(c.GetName(), c.GetAnnotations(), control.annotations())
+	out.Named = lifecycle.NamedBy(c.GetName(), c.GetAnnotations(), control.Annotations())
 	return out, nil
 }
 
 // standsStill says why nothing of a Cluster is to move now; "": it may. clusterctl pauses what it moves, and marks it for its deletion.
 func standsStill(c *unstructured.Unstructured) string {
-	isPaused, _, err := unstructured.NestedBool(c.Object, "spec", "paused")
-	_, annotated := c.GetAnnotations()[clusterv1.PausedAnnotation]
-	_, moving := c.GetAnnotations()[clusterv1.MoveAnnotation]
 	switch {
-	case moving:
+	case contract.IsMoving(c):
 		return "the Cluster moves to another hub"
-	case isPaused, annotated, err != nil:
+	case contract.IsPaused(c):
 		return "the Cluster is paused"
 	}
 	return ""

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube"
@@ -53,16 +54,10 @@ func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, nam
 	return nil
 }
 
-// apiServerPort is where API servers listen whose Cluster doesn't say.
-const apiServerPort = 6443
-
 // wanted is the LoadBalancer of a class for a Cluster's control plane. An endpoint that was another LoadBalancer's before, as
 // mirrored, and is an address, is wanted again: that is where clients look for it.
 func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.HostPort) *clusterv1.LoadBalancer {
-	listens := int32(apiServerPort)
-	if n, _, err := unstructured.NestedInt64(c.Object, "spec", "clusterNetwork", "apiServerPort"); err == nil && n > 0 && n < 1<<16 {
-		listens = int32(n)
-	}
+	listens := contract.APIServerPort(c)
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.GetNamespace(), Name: name,
@@ -74,7 +69,7 @@ func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.Hos
 			Ports: []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: listens, TargetPort: listens}},
 		},
 	}
-	if h := endpointOf(c); h.Whole() {
+	if h := contract.Endpoint(c); h.Whole() {
 		l.Spec.Endpoint, l.Spec.Ports[0].Port = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}, h.Port
 		if a, err := netip.ParseAddr(h.Host); err == nil && mirrored.Same(h) {
 			l.Spec.Addresses = []string{a.Unmap().String()}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/kube"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -15,12 +16,12 @@ import (
 )
 
 // owner is what owns a ClusterEndpoint that is generated: what its endpoint came from, or else the Cluster.
-func owner(from rules.Source, c *unstructured.Unstructured, infra, control referred, f *fronts) metav1.OwnerReference {
+func owner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, f *fronts) metav1.OwnerReference {
 	switch {
-	case from == rules.FromInfraCluster && infra.object != nil:
-		return ownedBy(infra.object)
-	case from == rules.FromControlPlane && control.object != nil:
-		return ownedBy(control.object)
+	case from == rules.FromInfraCluster && infra.Object != nil:
+		return ownedBy(infra.Object)
+	case from == rules.FromControlPlane && control.Object != nil:
+		return ownedBy(control.Object)
 	case from == rules.FromLoadBalancer && f.primary != nil:
 		return metav1.OwnerReference{APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: f.primary.Name, UID: f.primary.UID}
 	}
@@ -30,7 +31,7 @@ func owner(from rules.Source, c *unstructured.Unstructured, infra, control refer
 // forget deletes what mirrors another Cluster of this one's name, one that was deleted before: its endpoint is dead, and
 // garbage collection may come later. What mirrors the endpoint that this one has, as where it was restored with another UID, or
 // doesn't say whose it is, is this one's. It returns the others.
-func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, infra, control referred, f *fronts, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, f *fronts, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	for i := range all {
 		e := &all[i]
@@ -39,7 +40,7 @@ func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, i
 			out = append(out, *e)
 			continue
 		}
-		if of := read(e); endpointOf(c).Whole() && of.Same(endpointOf(c)) {
+		if of := read(e); contract.Endpoint(c).Whole() && of.Same(contract.Endpoint(c)) {
 			if err := r.take(ctx, c, owner(of.Source, c, infra, control, f), e); err != nil {
 				return nil, err
 			}

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	rules "fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -93,7 +94,7 @@ func shows(t *testing.T, hub client.Client) []string {
 		}
 		return h.String()
 	}
-	out := []string{"Cluster " + short(endpointOf(c))}
+	out := []string{"Cluster " + short(contract.Endpoint(c))}
 	all := &clusterv1.ClusterEndpointList{}
 	fronts := &clusterv1.LoadBalancerList{}
 	for _, list := range []client.ObjectList{all, fronts} {

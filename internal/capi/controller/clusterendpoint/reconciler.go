@@ -85,23 +85,23 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return []metav1.Condition{{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonClusterNotFound, Message: text}}
 		})
 	}
-	infra, err := r.referred(ctx, c, "infrastructureRef")
+	infra, err := contract.Resolve(ctx, r.Reader, r.Kinds, c, "infrastructureRef")
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	control, err := r.referred(ctx, c, "controlPlaneRef")
+	control, err := contract.Resolve(ctx, r.Reader, r.Kinds, c, "controlPlaneRef")
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	named := lifecycle.NamedBy(c.GetName(), c.GetAnnotations(), control.annotations())
+	named := lifecycle.NamedBy(c.GetName(), c.GetAnnotations(), control.Annotations())
 	r.remember(req.NamespacedName, named)
-	front, err := r.fronts(ctx, req.NamespacedName, named, endpointOf(c))
+	front, err := r.fronts(ctx, req.NamespacedName, named, contract.Endpoint(c))
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	facts := rules.Facts{
-		Still: still(c), Cluster: endpointOf(c), InUse: true,
-		ControlPlane: endpointOf(control.object), InfraCluster: infra.infraCluster(), LoadBalancer: front.fact(),
+		Still: still(c), Cluster: contract.Endpoint(c), InUse: true,
+		ControlPlane: contract.Endpoint(control.Object), InfraCluster: infra.InfraCluster(), LoadBalancer: front.fact(),
 	}
 	if facts.Still == "" {
 		if all, err = r.forget(ctx, c, infra, control, front, all); err != nil {
@@ -111,7 +111,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, err
 		}
 	}
-	at, err := r.services(ctx, req.NamespacedName, all, endpointOf(c))
+	at, err := r.services(ctx, req.NamespacedName, all, contract.Endpoint(c))
 	if err != nil {
 		return reconcile.Result{}, err
 	}
@@ -158,12 +158,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, err
 		}
 	}
-	if plan.InfraCluster.Whole() && !infra.isPaused() {
-		if err := r.surface(ctx, infra.object, plan.InfraCluster); err != nil {
+	if plan.InfraCluster.Whole() && infra.Writable() {
+		if err := r.surface(ctx, infra.Object, plan.InfraCluster); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	told, again := r.judgeTold(infra, endpointOf(c), plan)
+	told, again := r.judgeTold(infra, contract.Endpoint(c), plan)
 	if (plan.Primary == "" || at[plan.Primary].lacks != nil) && front.primary == nil {
 		told, again = nil, 0 // nobody asked for it, or for what can't be said yet
 	}
@@ -175,7 +175,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	case again == 0 && front.unsaid:
 		again = lookForNames
 	}
-	now := endpointOf(c)
+	now := contract.Endpoint(c)
 	if err := r.sayFronts(ctx, front, func(l *clusterv1.LoadBalancer) metav1.Condition { return front.published(l, now, plan) }); err != nil {
 		return reconcile.Result{}, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/kube"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -138,7 +139,7 @@ func TestWhatIsInUseStays(t *testing.T) {
 			if err := hub.Get(t.Context(), key, c.cluster); err != nil {
 				t.Fatal(err)
 			}
-			if got := endpointOf(c.cluster); got.Host != c.host || got.Whole() != (c.reason == clusterv1.ReasonSurfaced || c.reason == clusterv1.ReasonEndpointConflict) {
+			if got := contract.Endpoint(c.cluster); got.Host != c.host || got.Whole() != (c.reason == clusterv1.ReasonSurfaced || c.reason == clusterv1.ReasonEndpointConflict) {
 				t.Errorf("the Cluster has %+v", got)
 			}
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {
@@ -178,8 +179,8 @@ func TestAChangedClusterIsNotWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := clusterWith("", 0)
-	if err := hub.Get(t.Context(), key, c); err != nil || endpointOf(c).Host != "theirs.example.com" {
-		t.Errorf("%+v, %v", endpointOf(c), err)
+	if err := hub.Get(t.Context(), key, c); err != nil || contract.Endpoint(c).Host != "theirs.example.com" {
+		t.Errorf("%+v, %v", contract.Endpoint(c), err)
 	}
 }
 
@@ -266,7 +267,7 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 			if err := hub.Get(t.Context(), key, c.cluster); err != nil {
 				t.Fatal(err)
 			}
-			if got := endpointOf(c.cluster).Host; got != c.want {
+			if got := contract.Endpoint(c.cluster).Host; got != c.want {
 				t.Errorf("the Cluster has %q, not %q", got, c.want)
 			}
 			got := ""

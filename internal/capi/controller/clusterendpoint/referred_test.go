@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -149,7 +150,7 @@ func TestInfraClustersAreTold(t *testing.T) {
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(infra), infra); err != nil && !apierrors.IsForbidden(err) {
 				t.Fatal(err)
 			}
-			if got := endpointOf(infra); got.Host != c.host || got.Whole() != (c.host != "") {
+			if got := contract.Endpoint(infra); got.Host != c.host || got.Whole() != (c.host != "") {
 				t.Errorf("it has %+v", got)
 			}
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {

@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
@@ -33,7 +34,7 @@ func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class
 	next := l.DeepCopy()
 	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsFollowed)
 	again := reconcile.Result{}
-	if _, moves := l.Annotations[clusterv1.MoveAnnotation]; !moves {
+	if !contract.IsMoving(l) {
 		by, _ := r.witness(l, class, nil) // where it is not known who, every proxy
 		left, err := r.clear(ctx, of, translate.KindOf(l), by)
 		if apierrors.IsForbidden(err) {

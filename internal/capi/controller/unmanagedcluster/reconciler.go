@@ -52,7 +52,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	plane := contract.Reference{}
 	if cluster != nil && !contract.Endpoint(cluster).Whole() {
-		if plane, err = contract.Referred(ctx, r.Reader, r.Kinds, cluster, "controlPlaneRef"); err != nil {
+		if plane, err = contract.Resolve(ctx, r.Reader, r.Kinds, cluster, "controlPlaneRef"); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
@@ -62,20 +62,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, fmt.Errorf("UnmanagedCluster %s/%s: %w", o.Namespace, o.Name, err)
 	}
 	result := reconcile.Result{}
-	if plane.Name != "" && !bringsEndpoint(plane) {
+	if plane.Name != "" && !contract.IsExternallyManaged(plane.Object) {
 		result.RequeueAfter = lookAgain
 	}
 	return result, nil
-}
-
-// bringsEndpoint says that a control plane is run by somebody else, who sees to its endpoint: one that he makes it has only once the
-// infrastructure is provisioned, which it waits for by Cluster API's contract.
-func bringsEndpoint(plane contract.Reference) bool {
-	if plane.Object == nil {
-		return false
-	}
-	external, _, err := unstructured.NestedBool(plane.Object.Object, "status", "externalManagedControlPlane")
-	return err == nil && external
 }
 
 // judge says in a status what is so with that Cluster, nil: there is none, and the control plane that it refers to.
@@ -89,7 +79,7 @@ func judge(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plan
 	switch {
 	case cluster == nil:
 		set(infrav1.ConditionReady, metav1.ConditionFalse, infrav1.ReasonWaitingForCluster, "No Cluster owns it: name it in spec.infrastructureRef of one.")
-	case !contract.Endpoint(cluster).Whole() && !bringsEndpoint(plane):
+	case !contract.Endpoint(cluster).Whole() && !contract.IsExternallyManaged(plane.Object):
 		message := fmt.Sprintf("Cluster %s has no endpoint: make a ClusterEndpoint, or set its spec.controlPlaneEndpoint.", cluster.GetName())
 		if plane.Name != "" {
 			message += fmt.Sprintf(" Or have the status of %s %s say externalManagedControlPlane, if whoever runs it makes the endpoint.", plane.Kind.Kind, plane.Name)
