@@ -9,11 +9,9 @@ import (
 	capicontract "fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/diag"
-	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -87,12 +85,6 @@ func heldBy(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructu
 		return capicontract.PauseMessage(cluster, o)
 	}
 	return capicontract.PauseMessage(cluster, o, l)
-}
-
-// selects says whether a LoadBalancer sends to TargetGroups with these labels.
-func selects(l *clusterv1.LoadBalancer, of map[string]string) bool {
-	s, err := translate.Selector(l)
-	return err == nil && s.Matches(labels.Set(of))
 }
 
 // portsOf a LoadBalancer, with their defaults; for a control plane one, which goes to the API server's own.

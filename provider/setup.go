@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -174,7 +175,7 @@ func (r *reconciler) ofTargetGroup(ctx context.Context, o client.Object) []recon
 	}
 	var out []reconcile.Request
 	for i := range all.Items {
-		if selects(&all.Items[i], o.GetLabels()) {
+		if translate.Selects(&all.Items[i], o) {
 			out = append(out, r.ofLoadBalancer(ctx, &all.Items[i])...)
 		}
 	}

@@ -15,13 +15,9 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
-
-// defaultDrain is how long open connections run on where neither the LoadBalancer nor its class says it.
-const defaultDrain = 5 * time.Minute
 
 // selection is whom a LoadBalancer sends to.
 type selection struct {
@@ -34,8 +30,7 @@ type selection struct {
 
 // targets are those of a LoadBalancer. Those beyond the Tenant's quota come last.
 func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
-	s, err := translate.Selector(l)
-	if err != nil {
+	if _, err := translate.Selector(l); err != nil {
 		return selection{}, nil // as the LoadBalancer's conditions say
 	}
 	all := &v1alpha1.TargetGroupList{}
@@ -47,21 +42,16 @@ func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (se
 		return selection{}, fmt.Errorf("listing Tenants: %w", err)
 	}
 	tenant := policy.TenantOf(l.Namespace, policy.Items(tenants.Items))
-	var out selection
-	if out.drainFor, err = r.drainFor(ctx, l); err != nil {
+	drainFor, err := r.drainFor(ctx, l)
+	if err != nil {
 		return selection{}, err
 	}
-	var groups []*v1alpha1.TargetGroup // of the whole namespace, as the quota is
-	for i := range all.Items {
-		groups = append(groups, &all.Items[i])
-	}
+	out := selection{drainFor: drainFor}
+	groups := slices.Collect(policy.Items(all.Items)) // The quota covers the whole namespace.
 	admits, admission := translate.Reach(tenant), translate.Admit(groups, tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
 	var beyond []target
-	for _, g := range groups {
-		if !s.Matches(labels.Set(g.Labels)) {
-			continue
-		}
+	for _, g := range translate.SelectedGroups(l, groups) {
 		out.groups = append(out.groups, contract.ObservedTargetGroup{Name: g.Name, UID: string(g.UID), Generation: g.Generation})
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
 		for j := range g.Spec.Targets {
@@ -83,10 +73,7 @@ func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (se
 
 func (r *reconciler) target(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, i int, disabled bool, admits func(netip.Addr) bool) target {
 	x := &g.Spec.Targets[i]
-	t := target{Member: Member{Name: x.Name, Zone: x.Zone, Weight: 1, Draining: g.Drains(i)}, disabled: disabled}
-	if x.Weight != nil {
-		t.Weight = *x.Weight
-	}
+	t := target{Member: Member{Name: x.Name, Zone: x.Zone, Weight: x.EffectiveWeight(), Draining: g.Drains(i)}, disabled: disabled}
 	t.Address = addressOf(x, l.Spec.IPFamilies)
 	ip, err := netip.ParseAddr(t.Address)
 	switch {
@@ -108,11 +95,11 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	if len(families) == 0 {
 		return t.ServedAddress()
 	}
-	for _, a := range t.Addresses {
-		ip, err := netip.ParseAddr(a)
-		if err == nil && ip.Zone() == "" && ip.Unmap().Is4() == (families[0] == clusterv1.IPv4) {
-			return ip.Unmap().String()
-		}
+	switch v4, v6 := t.IPs(); {
+	case families[0] == clusterv1.IPv4 && v4.IsValid():
+		return v4.String()
+	case families[0] != clusterv1.IPv4 && v6.IsValid():
+		return v6.String()
 	}
 	return ""
 }
@@ -121,13 +108,10 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 // isn't there, or may not be read, says nothing: members come and go all the same.
 func (r *reconciler) drainFor(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if l.Spec.DrainTimeout != nil {
-		return l.Spec.DrainTimeout.Duration, nil
+		return translate.DrainTimeout(l, nil), nil
 	}
 	d, _, err := r.defaults(ctx, l)
-	if err == nil && d.DrainTimeout != nil {
-		return d.DrainTimeout.Duration, nil
-	}
-	return defaultDrain, err
+	return translate.DrainTimeout(l, &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &d}}), err
 }
 
 // defaults are those of a LoadBalancer's class; of none, where there is no class. False: it has one that may not be read.

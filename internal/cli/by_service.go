@@ -52,10 +52,7 @@ func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 func readyRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: OK}
 	good, all := 0, 0
-	for _, g := range o.TargetGroups {
-		if g.Namespace != l.Namespace || !selects(l, g) {
-			continue
-		}
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		all += len(g.Spec.Targets)
 		for i := range g.Spec.Targets {
 			t := &g.Spec.Targets[i]

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
 )
 
 // PlanDrain says what would move if the targets were drained.
@@ -55,19 +56,12 @@ func drainLine(o *Objects, l *clusterv1.LoadBalancer, leaving map[memberID]bool)
 	passes, doubt := passing(o, l)
 	line.doubt = doubt
 	all, moves := 0, 0
-	for _, g := range o.TargetGroups {
-		if g.Namespace != l.Namespace || !selects(l, g) {
-			continue
-		}
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		for i := range g.Spec.Targets {
 			if !mayTakeNew(o, g, i) || !passes(g, i) {
 				continue
 			}
-			t := &g.Spec.Targets[i]
-			weight := 1
-			if t.Weight != nil {
-				weight = int(*t.Weight)
-			}
+			weight := int(g.Spec.Targets[i].EffectiveWeight())
 			line.Before++
 			all += weight
 			if leaving[idOf(g, i)] {
@@ -126,7 +120,7 @@ func passing(o *Objects, l *clusterv1.LoadBalancer) (passes func(g *v1alpha1.Tar
 	}
 	if s == nil || len(s.Frontends) == 0 {
 		for _, g := range o.TargetGroups {
-			if doubt == "" && g.Namespace == l.Namespace && selects(l, g) && slices.ContainsFunc(g.Status.Targets, func(m v1alpha1.MemberStatus) bool { return mayPass(g, &m) }) {
+			if doubt == "" && translate.Selects(l, g) && slices.ContainsFunc(g.Status.Targets, func(m v1alpha1.MemberStatus) bool { return mayPass(g, &m) }) {
 				doubt = unheard(o, l)
 			}
 		}

@@ -13,7 +13,6 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/labels"
 )
 
 // shownNames is how many names are listed until the rest is counted.
@@ -211,18 +210,12 @@ func userName(l *clusterv1.LoadBalancer) string {
 func usersOf(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
 	var out []*clusterv1.LoadBalancer
 	for _, l := range o.LoadBalancers {
-		if l.Namespace == g.Namespace && l.DeletionTimestamp == nil && selects(l, g) {
+		if l.DeletionTimestamp == nil && translate.Selects(l, g) {
 			out = append(out, l)
 		}
 	}
 	slices.SortFunc(out, func(a, b *clusterv1.LoadBalancer) int { return strings.Compare(a.Name, b.Name) })
 	return out
-}
-
-// selects says whether a LoadBalancer of the same namespace selects g.
-func selects(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup) bool {
-	selector, err := translate.Selector(l)
-	return err == nil && !selector.Empty() && selector.Matches(labels.Set(g.Labels))
 }
 
 // problemOfTarget is what is wrong with target i; false: it may be sent to.

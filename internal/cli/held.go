@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 )
 
 // heldRung says what of l is served on only because nobody was seen to delete what it was made from; false: nothing is.
@@ -20,13 +19,9 @@ func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 		r.Message = fmt.Sprintf("its Service is missing and nobody was seen to delete it: it is served until %s. Create the Service again, or write an earlier time to the annotation %s of LoadBalancer %s/%s",
 			until, v1alpha1.AnnotationHeldUntil, l.Namespace, l.Name)
 	}
-	selector, err := translate.Selector(l)
-	if err != nil {
-		return r, r.Reason != ""
-	}
-	for _, g := range o.TargetGroups {
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		until, ok := heldUntil(g)
-		if !ok || g.Namespace != l.Namespace || selector.Empty() || !selector.Matches(labels.Set(g.Labels)) {
+		if !ok {
 			continue
 		}
 		text := fmt.Sprintf("most Nodes are missing and nobody was seen to delete them: they stay targets until %s. Bring them back, or write an earlier time to the annotation %s of TargetGroup %s/%s",

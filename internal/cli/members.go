@@ -12,7 +12,6 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 )
 
 // shownMembers is how many members that nothing is amiss with are listed by name.
@@ -48,7 +47,7 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	unrelated := map[string]bool{}
 	for _, g := range o.TargetGroups {
 		if g.Namespace == l.Namespace {
-			unrelated[g.Name] = !selects(l, g)
+			unrelated[g.Name] = !translate.Selects(l, g)
 		}
 	}
 	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p lb.Problem) bool {
@@ -100,15 +99,11 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 // groupsRung says what TargetGroups' own status says, for who may not see what proxies build from.
 func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: OK}
-	selector, err := translate.Selector(l)
-	if err != nil {
+	if _, err := translate.Selector(l); err != nil {
 		return Rung{Name: "members", State: Skipped, Message: err.Error()}
 	}
 	plain, all, unknown := 0, 0, 0
-	for _, g := range o.TargetGroups {
-		if g.Namespace != l.Namespace || selector.Empty() || !selector.Matches(labels.Set(g.Labels)) {
-			continue
-		}
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		all += len(g.Spec.Targets)
 		plain += len(g.Spec.Targets) - len(g.Status.Targets)
 		for _, t := range g.Status.Targets {
@@ -141,12 +136,11 @@ func mayPass(g *v1alpha1.TargetGroup, m *v1alpha1.MemberStatus) bool {
 
 // byPortEvidence is why l's members are Nodes that are checked otherwise than by kube-proxy's health, where its own check doesn't say how.
 func byPortEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
-	selector, err := translate.Selector(l)
-	if err != nil || selector.Empty() || l.Spec.HealthCheck != nil {
+	if l.Spec.HealthCheck != nil {
 		return nil
 	}
-	for _, g := range o.TargetGroups {
-		if by := g.CheckedByPort(); by != "" && g.Namespace == l.Namespace && selector.Matches(labels.Set(g.Labels)) {
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
+		if by := g.CheckedByPort(); by != "" {
 			return []Evidence{{State: OK, Text: v1alpha1.ReasonCheckedByPort + ": " + by}}
 		}
 	}

@@ -13,7 +13,6 @@ import (
 // addresses are the target's first of each family, IPv4 first; or its first name, where it has no address at all.
 func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name string) {
 	field := targetField(i, "addresses")
-	var first byFamily[netip.Addr]
 	some := false
 	for _, s := range t.Addresses {
 		a, err := netip.ParseAddr(s)
@@ -29,13 +28,10 @@ func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name 
 		some = true
 		if a.Zone() != "" {
 			f.without(field, clusterv1.ReasonInvalid, "%q of target %q has a zone identifier, which means nothing elsewhere: write an address without", s, t.Name)
-			continue
-		}
-		if a = a.Unmap(); !first[familyOf(a)].IsValid() {
-			first[familyOf(a)] = a
 		}
 	}
-	for _, a := range first {
+	v4, v6 := t.IPs()
+	for _, a := range []netip.Addr{v4, v6} {
 		switch {
 		case !a.IsValid():
 		case !hosts(a):

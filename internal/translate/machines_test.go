@@ -21,7 +21,7 @@ func TestMachines(t *testing.T) {
 	}{
 		"by the Cluster's name": {yes: true},
 		"by a label": {yes: true, lb: func(s *clusterv1.LoadBalancerSpec) {
-			s.ClusterName, s.Selector.MatchLabels[clusterNameLabel] = "", "prod"
+			s.ClusterName, s.Selector.MatchLabels[clusterv1.ClusterNameLabel] = "", "prod"
 		}},
 		"of a Tenant":             {tenant: &v1alpha1.Tenant{}, fields: []string{"spec.addressTypes", "spec.machineHooks", "spec.targetKind"}},
 		"by a Service of the hub": {yes: true, class: ofService, lb: func(s *clusterv1.LoadBalancerSpec) { s.DrainTimeout = duration(time.Hour) }},

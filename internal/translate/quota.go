@@ -132,21 +132,16 @@ func (a Admission) concerns(o Admission, g *v1alpha1.TargetGroup) bool {
 
 // countsAs is what a target counts as: its UID with the addresses that are sent to.
 func countsAs(t *v1alpha1.Target) string {
-	four, six, name := "", "", ""
+	switch v4, v6 := t.IPs(); {
+	case v4.IsValid() && v6.IsValid():
+		return t.UID + "/" + v4.String() + "," + v6.String()
+	case v4.IsValid() || v6.IsValid():
+		return t.UID + "/" + cmp.Or(v4, v6).String()
+	}
 	for _, s := range t.Addresses {
-		a, err := netip.ParseAddr(s)
-		switch {
-		case err != nil:
-			name = cmp.Or(name, strings.ToLower(s))
-		case a.Zone() != "":
-		case a.Unmap().Is4():
-			four = cmp.Or(four, a.Unmap().String())
-		default:
-			six = cmp.Or(six, a.String())
+		if _, err := netip.ParseAddr(s); err != nil && s != "" {
+			return t.UID + "/" + strings.ToLower(s)
 		}
 	}
-	if four+six != "" {
-		name = ""
-	}
-	return t.UID + "/" + strings.Trim(four+","+six+","+name, ",")
+	return t.UID + "/"
 }

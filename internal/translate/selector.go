@@ -2,6 +2,7 @@ package translate
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -46,9 +47,6 @@ func OfMachines(l *clusterv1.LoadBalancer) bool { return targetKind(l) == kindMa
 // KindOf is the kind of a LoadBalancer's targets that would be resolved, whatever else keeps them from being so; "": it selects TargetGroups.
 func KindOf(l *clusterv1.LoadBalancer) lifecycle.Kind { return lifecycle.KindOf(targetKind(l)) }
 
-// clusterNameLabel is Cluster API's.
-const clusterNameLabel = "cluster.x-k8s.io/cluster-name"
-
 // targetKind is the kind of the LoadBalancer's targets with its default;
 // unknown ones as they are written, with their group.
 func targetKind(l *clusterv1.LoadBalancer) string {
@@ -61,7 +59,7 @@ func targetKind(l *clusterv1.LoadBalancer) string {
 		}
 		return strings.TrimSuffix(k.Kind+"."+k.APIGroup, ".")
 	}
-	if l.Spec.ClusterName != "" || l.Spec.Selector != nil && l.Spec.Selector.MatchLabels[clusterNameLabel] != "" {
+	if l.Spec.ClusterName != "" || l.Spec.Selector != nil && l.Spec.Selector.MatchLabels[clusterv1.ClusterNameLabel] != "" {
 		return kindMachine
 	}
 	return kindTargetGroup
@@ -96,6 +94,23 @@ func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 		return labels.Nothing(), err
 	}
 	return sel, nil
+}
+
+// Selects reports whether a LoadBalancer selects a TargetGroup. An invalid selector selects nothing.
+func Selects(l *clusterv1.LoadBalancer, group metav1.Object) bool {
+	if group.GetNamespace() != l.Namespace {
+		return false
+	}
+	s, err := Selector(l)
+	return err == nil && s.Matches(labels.Set(group.GetLabels()))
+}
+
+// SelectedGroups returns the groups for which Selects is true, in their original order.
+func SelectedGroups(l *clusterv1.LoadBalancer, groups []*v1alpha1.TargetGroup) []*v1alpha1.TargetGroup {
+	s, err := Selector(l)
+	return slices.DeleteFunc(slices.Clone(groups), func(g *v1alpha1.TargetGroup) bool {
+		return err != nil || g.Namespace != l.Namespace || !s.Matches(labels.Set(g.Labels))
+	})
 }
 
 // A selection's key is its selector as text, the same for equal selectors.

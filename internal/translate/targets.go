@@ -206,7 +206,7 @@ func targetField(i int, field string) string { return fmt.Sprintf("spec.targets[
 
 // member reads one target but for its addresses; false: it gets no traffic, which a Problem says.
 func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
-	m := lb.Member{UID: t.UID, Name: t.Name, Zone: t.Zone, Weight: 1, Ready: t.Ready == nil || *t.Ready, DrainFor: lb.DrainUnset}
+	m := lb.Member{UID: t.UID, Name: t.Name, Zone: t.Zone, Weight: int(t.EffectiveWeight()), Ready: t.Ready == nil || *t.Ready, DrainFor: lb.DrainUnset}
 	if t.UID == "" {
 		f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q has no UID, it is left out: set one", t.Name)
 		return m, false
@@ -217,11 +217,8 @@ func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
 		f.without(targetField(i, "state"), clusterv1.ReasonInvalid, "state %q of target %q is unknown, the target is left out: use Serving or Draining", t.State, t.Name)
 		return m, false
 	}
-	if w := t.Weight; w != nil {
-		if m.Weight = int(*w); m.Weight < 0 || m.Weight > 256 {
-			m.Weight = 1
-			f.without(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of bounds, 1 is used: use 0 to 256", *w, t.Name)
-		}
+	if w := t.Weight; w != nil && int(*w) != m.Weight {
+		f.without(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of bounds, 1 is used: use 0 to 256", *w, t.Name)
 	}
 	if d := t.DrainFor; d != nil {
 		f.bounded(targetField(i, "drainFor"), d, 0, maxDuration)

@@ -1,6 +1,7 @@
 package v1alpha1
 
 import (
+	"cmp"
 	"net/netip"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -175,19 +176,34 @@ func (g *TargetGroup) CheckedByPort() string {
 // ServedAddress is the one of a target's addresses that proxies report it by, whatever else it has: its first IPv4
 // address, however it is written; else its first IPv6 address; else its first name; "" if it has none.
 func (t *Target) ServedAddress() string {
-	six := ""
-	for _, a := range t.Addresses {
-		ip, err := netip.ParseAddr(a)
-		switch {
-		case err != nil || ip.Zone() != "":
-		case ip.Unmap().Is4():
-			return ip.Unmap().String()
-		case six == "":
-			six = ip.String()
-		}
+	if ip := cmp.Or(t.IPs()); ip.IsValid() {
+		return ip.String()
 	}
-	if six != "" || len(t.Addresses) == 0 {
-		return six
+	if len(t.Addresses) == 0 {
+		return ""
 	}
 	return t.Addresses[0]
+}
+
+// IPs returns the target's first address of each IP family, or the zero Addr if it has none.
+// Addresses with a zone are ignored, and IPv4-mapped addresses count as IPv4.
+func (t *Target) IPs() (v4, v6 netip.Addr) {
+	for _, s := range t.Addresses {
+		switch ip, err := netip.ParseAddr(s); {
+		case err != nil || ip.Zone() != "":
+		case ip.Unmap().Is4():
+			v4 = cmp.Or(v4, ip.Unmap())
+		default:
+			v6 = cmp.Or(v6, ip)
+		}
+	}
+	return v4, v6
+}
+
+// EffectiveWeight returns the target's weight, or 1 if it is unset or out of range.
+func (t *Target) EffectiveWeight() int32 {
+	if t.Weight == nil || *t.Weight < 0 || *t.Weight > 256 {
+		return 1
+	}
+	return *t.Weight
 }

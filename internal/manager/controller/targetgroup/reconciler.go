@@ -14,7 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -143,7 +142,7 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 		if _, known := classes[l.Spec.ClassName]; known || l.Spec.ClassName == "" {
 			continue
 		}
-		if s, err := translate.Selector(l); err == nil && s.Matches(labels.Set(g.Labels)) {
+		if translate.Selects(l, g) {
 			classes[l.Spec.ClassName] = struct{}{}
 		}
 	}
