@@ -12,7 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	eventsv1 "k8s.io/api/events/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -27,7 +27,7 @@ func (w *world) checked(kind clusterv1.HealthCheckType, port int32, targets int)
 // checkedIn is checked with another bound of the wait.
 func (w *world) checkedIn(most time.Duration, kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
 	w.Helper()
-	kubetest.Eventually(w, most, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
+	poll.Eventually(w, most, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
 		g = &v1alpha1.TargetGroup{}
 		if err := w.hub.api.Get(ctx, client.ObjectKey{Namespace: w.hubNamespace, Name: "nodes-0"}, g); err != nil {
 			return err

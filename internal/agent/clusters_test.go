@@ -18,12 +18,12 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -180,10 +180,7 @@ func (w *world) identity(p plane, namespace, name string) *rest.Config {
 	w.Helper()
 	path, err := p.ServiceAccountKubeconfig(w.Context(), namespace, name)
 	w.must(err)
-	cfg, err := clientcmd.BuildConfigFromFlags("", path)
-	w.must(err)
-	cfg.QPS = -1
-	return cfg
+	return kubetest.Config(w, path)
 }
 
 // start starts the agent; stopAgent stops it as SIGTERM would.
@@ -212,7 +209,7 @@ func (w *world) clean() {
 	if err := w.tenant.api.DeleteAllOf(ctx, &v1.Service{}, client.InNamespace(w.namespace)); err != nil {
 		w.Error(err)
 	}
-	if err := testkit.Poll(ctx, 20*time.Millisecond, "all Services to go", func(ctx context.Context) error {
+	if err := poll.Until(ctx, 20*time.Millisecond, "all Services to go", func(ctx context.Context) error {
 		list := &v1.ServiceList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil || len(list.Items) == 0 {
 			return err
@@ -227,12 +224,10 @@ func (w *world) clean() {
 
 func (w *world) must(err error) {
 	w.Helper()
-	if err != nil {
-		w.Fatal(err)
-	}
+	kubetest.Must(w, err)
 }
 
 func (w *world) eventually(what string, f func(context.Context) error) {
 	w.Helper()
-	kubetest.Eventually(w, soon, what, f)
+	poll.Eventually(w, soon, what, f)
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // The process before this one has the address until its last connection has ended.
@@ -22,9 +22,7 @@ func TestProfilesAreServedOnceTheAddressIsFree(t *testing.T) {
 	if err := taken.Close(); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := testkit.Poll(ctx, 20*time.Millisecond, "profiles", func(context.Context) error {
+	poll.Eventually(t, time.Minute, "profiles", func(context.Context) error {
 		res, err := http.Get("http://" + taken.Addr().String() + "/debug/pprof/")
 		if err != nil {
 			return err
@@ -34,7 +32,5 @@ func TestProfilesAreServedOnceTheAddressIsFree(t *testing.T) {
 			return fmt.Errorf("it answers %s", res.Status)
 		}
 		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
 }

@@ -11,14 +11,14 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // targets makes a TargetGroup that LoadBalancers of that name select.
 func (h *hub) targets(t *testing.T, name string, addresses ...string) {
 	t.Helper()
-	h.create(t, &v1alpha1.TargetGroup{
+	h.Create(t, &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: map[string]string{"for": name}},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: name, UID: "uid-" + name, Addresses: addresses}}},
 	})
@@ -32,7 +32,7 @@ func (h *hub) balance(t *testing.T, name string, mend func(*clusterv1.LoadBalanc
 		Spec:       clusterv1.LoadBalancerSpec{ClassName: "edge", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"for": name}}},
 	}
 	mend(&l.Spec)
-	h.create(t, l)
+	h.Create(t, l)
 }
 
 // grant is the ledger's line of an address.
@@ -45,13 +45,13 @@ func (h *hub) grant(t *testing.T, at netip.Addr, holders map[string]string) {
 	for name, ports := range holders {
 		a.Spec.Holders = append(a.Spec.Holders, v1alpha1.Holder{Namespace: namespace, Name: name, Ports: strings.Fields(ports)})
 	}
-	h.create(t, a)
+	h.Create(t, a)
 }
 
 func TestProxyResolvesTargetNames(t *testing.T) {
 	h := startHub(t)
 	h.startProxy(t, "edge-1", app.ProxyOptions{StateDir: t.TempDir(), Zone: "east"})
-	v4 := h.address(101)
+	v4 := h.Address(101)
 	in := func(protocol clusterv1.Protocol, port, target int32) clusterv1.Port {
 		return clusterv1.Port{Protocol: protocol, Port: port, TargetPort: target}
 	}
@@ -60,13 +60,13 @@ func TestProxyResolvesTargetNames(t *testing.T) {
 		s.Ports = []clusterv1.Port{in("TCP", 8080, int32(h.echo.Port()))}
 	})
 	h.grant(t, v4, map[string]string{"named": "TCP/8080"})
-	kubetest.Eventually(t, soon, "an answer of a target that has a name", func(context.Context) error { return answers(netip.AddrPortFrom(v4, 8080)) })
+	poll.Eventually(t, soon, "an answer of a target that has a name", func(context.Context) error { return answers(netip.AddrPortFrom(v4, 8080)) })
 
 	// A name that nobody knows is told.
 	h.targets(t, "lost", "lost.invalid")
 	h.balance(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", 9090, 80)} })
-	h.grant(t, h.address(102), map[string]string{"lost": "TCP/9090"})
-	kubetest.Eventually(t, soon, "the report of the name", func(ctx context.Context) error {
+	h.grant(t, h.Address(102), map[string]string{"lost": "TCP/9090"})
+	poll.Eventually(t, soon, "the report of the name", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
 		if err == nil && !slices.ContainsFunc(r.Members, func(m v1alpha1.ReportedMember) bool {
 			return m.Target == "lost" && m.Address == "lost.invalid" && m.State == v1alpha1.ReportedUnhealthy && m.Message != ""

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // Somebody else has the address of metrics, and their certificate isn't there yet: the proxy serves all the same, and shows
@@ -42,7 +42,7 @@ func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 		var early error
 		limit, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
-		if err := testkit.Poll(limit, 20*time.Millisecond, what, func(context.Context) error {
+		if err := poll.Until(limit, 20*time.Millisecond, what, func(context.Context) error {
 			select {
 			case early = <-ended:
 				stop()

@@ -13,7 +13,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -24,7 +24,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	h := startHub(t)
 	stop := h.startProxy(t, "edge-1", app.ProxyOptions{StateDir: t.TempDir()})
 	defer stop()
-	kubetest.Eventually(t, soon, "the proxy to register and serve", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the proxy to register and serve", func(ctx context.Context) error {
 		px, err := h.proxy(ctx, "edge-1")
 		if err == nil && px.Status.Phase != v1alpha1.ProxyServing {
 			err = fmt.Errorf("phase %q", px.Status.Phase)
@@ -33,16 +33,16 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	})
 
 	// Served, soon, and said.
-	one := netip.AddrPortFrom(h.address(101), 8080)
+	one := netip.AddrPortFrom(h.Address(101), 8080)
 	began := time.Now()
 	h.loadBalancer(t, "web", one)
-	kubetest.Eventually(t, soon, "an answer through the listener", func(context.Context) error { return answers(one) })
+	poll.Eventually(t, soon, "an answer through the listener", func(context.Context) error { return answers(one) })
 	t.Logf("answered %s after the creates began", time.Since(began).Round(time.Millisecond))
 	address := &v1alpha1.Address{}
-	if err := h.client.Get(t.Context(), client.ObjectKey{Name: one.Addr().String()}, address); err != nil {
+	if err := h.API.Get(t.Context(), client.ObjectKey{Name: one.Addr().String()}, address); err != nil {
 		t.Fatal(err)
 	}
-	kubetest.Eventually(t, soon, "through to reach the address", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "through to reach the address", func(ctx context.Context) error {
 		px, err := h.proxy(ctx, "edge-1")
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		return reaches(px.Status.Through.Addresses, address.ResourceVersion)
 	})
 	lease := &coordinationv1.Lease{}
-	if err := h.client.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, lease); err != nil {
+	if err := h.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, lease); err != nil {
 		t.Fatal(err)
 	}
 	if px, err := h.proxy(t.Context(), "edge-1"); err != nil || lease.Annotations[v1alpha1.AnnotationBoot] != px.Status.Boot {
@@ -61,13 +61,13 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	}
 
 	// A port that somebody else has is refused by name, and bound once it is free.
-	two := netip.AddrPortFrom(h.address(102), 8081)
+	two := netip.AddrPortFrom(h.Address(102), 8081)
 	thief, err := net.Listen("tcp", two.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.loadBalancer(t, "stolen", two)
-	kubetest.Eventually(t, soon, "the report of the refused port", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the report of the refused port", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
 		if err == nil && !slices.ContainsFunc(r.Refused, func(f v1alpha1.RefusedFrontend) bool {
 			return f.LoadBalancer == "stolen" && f.Port == 8081 && f.Problem.Reason == clusterv1.ReasonPortInUse
@@ -77,8 +77,8 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		return err
 	})
 	thief.Close()
-	kubetest.Eventually(t, soon, "the port to be served once it is free", func(context.Context) error { return answers(two) })
-	kubetest.Eventually(t, soon, "the report to be gone", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the port to be served once it is free", func(context.Context) error { return answers(two) })
+	poll.Eventually(t, soon, "the report to be gone", func(ctx context.Context) error {
 		if _, err := h.report(ctx, "edge-1"); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("still there (%w)", err)
 		}
@@ -95,11 +95,11 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	tg := &v1alpha1.TargetGroup{}
-	if err := h.client.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "nodes-0"}, tg); err != nil {
+	if err := h.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "nodes-0"}, tg); err != nil {
 		t.Fatal(err)
 	}
 	tg.Spec.Targets[0].State = v1alpha1.TargetDraining
-	if err := h.client.Update(t.Context(), tg); err != nil {
+	if err := h.API.Update(t.Context(), tg); err != nil {
 		t.Fatal(err)
 	}
 	member := func(want v1alpha1.ReportedState, open int64) func(context.Context) error {
@@ -118,43 +118,43 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 			return errors.Join(reaches(px.Status.Through.TargetGroups, tg.ResourceVersion), reaches(px.Status.Reports, r.ResourceVersion))
 		}
 	}
-	kubetest.Eventually(t, soon, "the member to be reported as draining", member(v1alpha1.ReportedDraining, 1))
+	poll.Eventually(t, soon, "the member to be reported as draining", member(v1alpha1.ReportedDraining, 1))
 	if err := say(held); err != nil {
 		t.Errorf("connection that was open when its target began to drain: %v", err)
 	}
 	held.Close()
-	kubetest.Eventually(t, soon, "the member to be reported as gone", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, soon, "the member to be reported as gone", member(v1alpha1.ReportedGone, 0))
 
 	// What others make of its report and its Proxy it writes again.
 	r, err := h.report(t.Context(), "edge-1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := h.client.Delete(t.Context(), r); err != nil {
+	if err := h.API.Delete(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
-	kubetest.Eventually(t, soon, "the deleted report to be back", member(v1alpha1.ReportedGone, 0))
-	kubetest.Eventually(t, soon, "emptying the report", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the deleted report to be back", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, soon, "emptying the report", func(ctx context.Context) error {
 		if r, err = h.report(ctx, "edge-1"); err != nil {
 			return err
 		}
 		r.Members = nil
-		return h.client.Update(ctx, r)
+		return h.API.Update(ctx, r)
 	})
-	kubetest.Eventually(t, soon, "the emptied report to be whole", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, soon, "the emptied report to be whole", member(v1alpha1.ReportedGone, 0))
 	px, err := h.proxy(t.Context(), "edge-1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := h.client.Delete(t.Context(), px); err != nil {
+	if err := h.API.Delete(t.Context(), px); err != nil {
 		t.Fatal(err)
 	}
-	kubetest.Eventually(t, soon, "the deleted Proxy to be back", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, soon, "the deleted Proxy to be back", member(v1alpha1.ReportedGone, 0))
 	tg.Spec.Targets[0].State = v1alpha1.TargetServing
-	if err := h.client.Update(t.Context(), tg); err != nil {
+	if err := h.API.Update(t.Context(), tg); err != nil {
 		t.Fatal(err)
 	}
-	kubetest.Eventually(t, soon, "an answer after the drain", func(context.Context) error { return answers(one) })
+	poll.Eventually(t, soon, "an answer after the drain", func(context.Context) error { return answers(one) })
 
 	// Deleted, and its address given up: refused at once; that is reported gone when the last connection ended.
 	held, err = net.Dial("tcp", one.String())
@@ -165,14 +165,14 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	if err := say(held); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.client.Delete(t.Context(), &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "web"}}); err != nil {
+	if err := h.API.Delete(t.Context(), &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "web"}}); err != nil {
 		t.Fatal(err)
 	}
 	address.Spec.Phase = v1alpha1.AddressReleasing
-	if err := h.client.Update(t.Context(), address); err != nil {
+	if err := h.API.Update(t.Context(), address); err != nil {
 		t.Fatal(err)
 	}
-	kubetest.Eventually(t, soon, "the listener to be closed", func(context.Context) error { return refuses(one) })
+	poll.Eventually(t, soon, "the listener to be closed", func(context.Context) error { return refuses(one) })
 	released := func(want v1alpha1.ReportedState) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r, err := h.report(ctx, "edge-1")
@@ -182,23 +182,23 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 			return err
 		}
 	}
-	kubetest.Eventually(t, soon, "the address to be reported as draining", released(v1alpha1.ReportedDraining))
+	poll.Eventually(t, soon, "the address to be reported as draining", released(v1alpha1.ReportedDraining))
 	held.Close()
-	kubetest.Eventually(t, soon, "the address to be reported as gone", released(v1alpha1.ReportedGone))
+	poll.Eventually(t, soon, "the address to be reported as gone", released(v1alpha1.ReportedGone))
 
 	// Fenced: nothing is served; and again afterwards.
 	fence := func(f *v1alpha1.Fence) {
-		kubetest.Eventually(t, soon, "the fence to be written", func(ctx context.Context) error {
+		poll.Eventually(t, soon, "the fence to be written", func(ctx context.Context) error {
 			px, err := h.proxy(ctx, "edge-1")
 			if err != nil {
 				return err
 			}
 			px.Spec.Fenced = f
-			return h.client.Update(ctx, px)
+			return h.API.Update(ctx, px)
 		})
 	}
 	fence(&v1alpha1.Fence{By: "test", Reason: "to see it stop"})
-	kubetest.Eventually(t, soon, "the fenced proxy to stop", func(context.Context) error { return refuses(two) })
+	poll.Eventually(t, soon, "the fenced proxy to stop", func(context.Context) error { return refuses(two) })
 	fence(nil)
-	kubetest.Eventually(t, soon, "the proxy to serve again", func(context.Context) error { return answers(two) })
+	poll.Eventually(t, soon, "the proxy to serve again", func(context.Context) error { return answers(two) })
 }

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"github.com/prometheus/client_golang/prometheus"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
@@ -134,16 +134,12 @@ func TestMetricsHaveTheCertificateOfTheDirectory(t *testing.T) {
 		t.Error("it shows another certificate than that in the directory")
 	}
 	second := writePair(t, dir)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if err := testkit.Poll(ctx, 20*time.Millisecond, "the next certificate", func(context.Context) error {
+	poll.Eventually(t, 30*time.Second, "the next certificate", func(context.Context) error {
 		if !bytes.Equal(shown(t, address), second) {
 			return errors.New("it shows that which was replaced")
 		}
 		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
 }
 
 // A directory for a server without TLS is a mistake, and so is an empty one.

@@ -18,7 +18,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/cli"
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -39,7 +39,7 @@ func (s *site) hold(t *testing.T, a netip.Addr) (let func()) {
 		}
 	}
 	t.Cleanup(let)
-	kubetest.Eventually(t, soon, "connections that are answered", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "connections that are answered", func(ctx context.Context) error {
 		for len(open) < held {
 			c, err := (&net.Dialer{}).DialContext(ctx, "tcp", way.Address.String())
 			if err != nil {

@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/cli"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -72,41 +73,19 @@ func startSite(t *testing.T) *site {
 	s := &site{plugin: filepath.Join(dir, "kubectl-fairlead"), completion: filepath.Join(dir, "kubectl_complete-fairlead")}
 	self := kubetest.Build(t, "cmd/fairlead")
 	for _, link := range []string{s.plugin, s.completion} {
-		if err := os.Symlink(self, link); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, os.Symlink(self, link))
 	}
-	var err error
-	s.Fleet, err = fleet.Start(t.Context(), fleet.Options{Self: self, Tenants: 2, Say: func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }})
-	t.Cleanup(func() {
-		if err := s.Stop(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			t.Logf("logs are in %s", s.Dir)
-		} else if err := s.Remove(); err != nil {
-			t.Error(err)
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s.Fleet = kubetest.StartFleet(t, fleet.Options{Self: self, Tenants: 2})
 	s.mine, s.other = s.Tenants[0], s.Tenants[1]
 	web, err := s.Network.Example("web.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.mine.Apply(t.Context(), web...); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
+	kubetest.Must(t, s.mine.Apply(t.Context(), web...))
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: secret},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
 			Ports: []corev1.ServicePort{{Name: "http", Port: 9443, TargetPort: intstr.FromInt32(8080)}}},
 	}
-	if err := s.other.API.Create(t.Context(), service); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.other.API.Create(t.Context(), service))
 	s.address(t, s.mine, "web")
 	s.address(t, s.other, secret)
 	return s
@@ -116,16 +95,8 @@ func startSite(t *testing.T) *site {
 func (s *site) address(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 	t.Helper()
 	var a netip.Addr
-	kubetest.Eventually(t, soon, "the address of Service "+name, func(ctx context.Context) error {
-		got := &corev1.Service{}
-		if err := tenant.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: name}, got); err != nil {
-			return err
-		}
-		if len(got.Status.LoadBalancer.Ingress) == 0 {
-			return errors.New("it has none")
-		}
-		var err error
-		a, err = netip.ParseAddr(got.Status.LoadBalancer.Ingress[0].IP)
+	poll.Eventually(t, soon, "the address of Service "+name, func(ctx context.Context) (err error) {
+		a, err = tenant.ServiceAddress(ctx, name)
 		return err
 	})
 	return a
@@ -160,7 +131,7 @@ func (s *site) cluster(args ...string) []string {
 // eventually waits until the program ends with a code and says all of that.
 func (s *site) eventually(t *testing.T, args []string, code int, says ...string) {
 	t.Helper()
-	kubetest.Eventually(t, soon, strings.Join(args, " "), func(context.Context) error {
+	poll.Eventually(t, soon, strings.Join(args, " "), func(context.Context) error {
 		out, got := s.run(t, args...)
 		missing := slices.DeleteFunc(slices.Clone(says), func(x string) bool { return strings.Contains(out, x) })
 		if got != code || len(missing) > 0 {
@@ -205,9 +176,7 @@ func testCheckWell(t *testing.T, s *site) {
 	}
 	// A person who may do nothing is told so, and isn't told that all is well.
 	nobody, err := s.Hub.UserKubeconfig("nobody")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	if out, code := s.run(t, "check", "--kubeconfig", nobody); code != 2 || !strings.Contains(out, "you may not list LoadBalancers") {
 		t.Errorf("%d\n%s", code, out)
 	}
@@ -236,9 +205,7 @@ func testExplainWell(t *testing.T, s *site) {
 		for _, form := range []string{"json", "yaml"} {
 			out, code := s.run(t, append(ask.args, "-o", form)...)
 			b, err := yaml.YAMLToJSON([]byte(out))
-			if err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, err)
 			if e := answer[cli.Explanation](t, string(b)); e.Kind != ask.kind || !e.Served || len(e.Rungs) == 0 || code != 0 {
 				t.Errorf("%v: %d %+v", ask.args, code, e)
 			}
@@ -256,18 +223,14 @@ func testExplainWell(t *testing.T, s *site) {
 // A tenant asks with its own identity in the hub, of its own and of what another has.
 func testTenantsView(t *testing.T, s *site) {
 	own, err := s.Hub.ServiceAccountKubeconfig(t.Context(), s.mine.Name(), v1alpha1.AgentServiceAccount)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	theirs := s.address(t, s.other, secret).String()
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "wanting", Annotations: map[string]string{v1alpha1.AnnotationAddresses: theirs}},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
 			Ports: []corev1.ServicePort{{Name: "http", Port: 9443}}},
 	}
-	if err := s.mine.API.Create(t.Context(), service); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.mine.API.Create(t.Context(), service))
 	mine := func(args ...string) []string {
 		return append(args, "--kubeconfig", own, "--hub-namespace", s.mine.Name())
 	}
@@ -311,9 +274,7 @@ func testTenantsView(t *testing.T, s *site) {
 			}
 		}
 	}
-	if err := s.mine.API.Delete(t.Context(), service); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.mine.API.Delete(t.Context(), service))
 }
 
 func testCompletion(t *testing.T, s *site) {
@@ -336,24 +297,16 @@ func testCompletion(t *testing.T, s *site) {
 // A right is taken from the proxies, and check names it, with the way to give it back.
 func testCheckRights(t *testing.T, s *site) {
 	role := &rbacv1.ClusterRole{}
-	if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, role); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, role))
 	role.Rules = slices.DeleteFunc(role.Rules, func(r rbacv1.PolicyRule) bool { return slices.Contains(r.Resources, "namespaces") })
-	if err := s.Hub.API.Update(t.Context(), role); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.Hub.API.Update(t.Context(), role))
 	s.eventually(t, s.hub("check"), 1, "may not get namespaces kube-system", "→ kubectl apply -k config/rbac/hub", "ClusterRole fairlead-proxy: it is not as this version brings it")
 	after := &rbacv1.ClusterRole{}
-	if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, after); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, after))
 	if after.ResourceVersion != role.ResourceVersion {
 		t.Error("check has written a role")
 	}
-	if err := rbac.InstallHub(t.Context(), s.Hub.RESTConfig()); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, rbac.InstallHub(t.Context(), s.Hub.RESTConfig()))
 	s.eventually(t, s.hub("check"), 0, "No trouble; 1 warning")
 }
 
@@ -362,7 +315,7 @@ func testTrafficFailures(t *testing.T, s *site) {
 	explain := s.hub("explain", "service", secret, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
 	expect := func(status metav1.ConditionStatus, reason, fix string) {
 		t.Helper()
-		kubetest.Eventually(t, soon, "reason "+reason, func(ctx context.Context) error {
+		poll.Eventually(t, soon, "reason "+reason, func(ctx context.Context) error {
 			got := &corev1.Service{}
 			if err := s.other.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: secret}, got); err != nil {
 				return err
@@ -381,9 +334,7 @@ func testTrafficFailures(t *testing.T, s *site) {
 		t.Helper()
 		patch := client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, corev1.LabelNodeExcludeBalancers, value))
 		for _, n := range s.other.Nodes() {
-			if err := s.other.API.Patch(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}, patch); err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, s.other.API.Patch(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}, patch))
 		}
 	}
 	expect(metav1.ConditionFalse, "TargetsUnreachable", "Check that the Service has ready Pods")
@@ -394,8 +345,6 @@ func testTrafficFailures(t *testing.T, s *site) {
 	if err == nil {
 		err = s.other.Apply(t.Context(), web...)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	expect(metav1.ConditionTrue, "Programmed", "")
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // Options configures Run and Tour.
@@ -63,5 +63,5 @@ func withFleet(ctx context.Context, o Options, out *screen, onCrash func(string)
 func waitFor(ctx context.Context, description string, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return testkit.Poll(ctx, 20*time.Millisecond, description, check)
+	return poll.Until(ctx, 20*time.Millisecond, description, check)
 }

@@ -70,7 +70,7 @@ func testCLI(t *testing.T, h *hub) {
 		t.Errorf("%+v", e)
 	}
 
-	kubeconfig, err := h.control.UserKubeconfig("nobody")
+	kubeconfig, err := h.UserKubeconfig("nobody")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func yamlBlocks(page string) []string {
 func testDocs(t *testing.T, h *hub) {
 	h.mapper.(*meta.DefaultRESTMapper).Add(corev1.SchemeGroupVersion.WithKind("Service"), meta.RESTScopeNamespace)
 	n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "prod-eu"}}
-	if err := h.typed.Create(t.Context(), n); err != nil && !apierrors.IsAlreadyExists(err) {
+	if err := h.API.Create(t.Context(), n); err != nil && !apierrors.IsAlreadyExists(err) {
 		t.Fatal(err)
 	}
 	blocks := yamlBlocks(read(t, "../../docs/api.md"))

@@ -9,14 +9,13 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -25,25 +24,21 @@ const notFencedYet = "has not said yet that it is fenced"
 
 // testProxyIdentities: an identity of a proxy writes under that proxy's name only, whichever form it has.
 func testProxyIdentities(t *testing.T, h *hub) {
-	if err := rbac.InstallHub(t.Context(), h.config); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, rbac.InstallHub(t.Context(), h.config))
 	ns := "identities"
 	for _, o := range []client.Object{
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}},
+		kubetest.Namespace(ns),
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: "px-a"}},
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: "fairlead-manager"}},
 	} {
-		if err := h.typed.Create(t.Context(), o); err != nil {
-			t.Fatal(err)
-		}
+		h.Create(t, o)
 	}
 	account := func(name string) client.Client {
-		path, err := h.control.ServiceAccountKubeconfig(t.Context(), v1alpha1.ProxyNamespace, name)
+		path, err := h.ServiceAccountKubeconfig(t.Context(), v1alpha1.ProxyNamespace, name)
 		return clientOf(t, path, err)
 	}
 	user := func(name string) client.Client {
-		path, err := h.control.UserKubeconfig(name, v1alpha1.ProxyGroup)
+		path, err := h.UserKubeconfig(name, v1alpha1.ProxyGroup)
 		return clientOf(t, path, err)
 	}
 	for who, c := range map[string]client.Client{"px-a": account("px-a"), "px-c": user(v1alpha1.ProxyUserPrefix + "px-c")} {
@@ -64,18 +59,14 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			others := []client.Object{proxyOf("px-b"), reportOf(ns, "px-b"), leaseOf("px-b")}
 			for _, o := range others {
 				denied(t, c, o, "is the identity of proxy "+who)
-				if err := h.typed.Create(ctx, o); err != nil {
-					t.Fatal(err)
-				}
+				kubetest.Must(t, h.API.Create(ctx, o))
 				o.SetLabels(map[string]string{"a": "b"})
 				if err := c.Update(ctx, o); !apierrors.IsForbidden(err) {
 					t.Errorf("updating another's %T: %v", o, err)
 				}
 			}
 			other := proxyOf("px-b")
-			if err := c.Get(ctx, client.ObjectKeyFromObject(other), other); err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, c.Get(ctx, client.ObjectKeyFromObject(other), other))
 			other.Status.Boot = "mine"
 			if err := c.Status().Update(ctx, other); !apierrors.IsForbidden(err) {
 				t.Errorf("another's status: %v", err)
@@ -86,21 +77,15 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			if err := c.Delete(ctx, report); err != nil {
 				t.Errorf("deleting its own report: %v", err)
 			}
-			if err := h.typed.Get(ctx, client.ObjectKeyFromObject(px), px); err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, h.API.Get(ctx, client.ObjectKeyFromObject(px), px))
 			px.Spec.Fenced = &v1alpha1.Fence{By: "test", Reason: "test"}
-			if err := h.typed.Update(ctx, px); err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, h.API.Update(ctx, px))
 			px.Spec.Fenced = nil
-			if err := h.typed.Update(ctx, px.DeepCopy()); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), notFencedYet) {
+			if err := h.API.Update(ctx, px.DeepCopy()); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), notFencedYet) {
 				t.Errorf("taking off a fence that the proxy has not read: %v", err)
 			}
 			meta.SetStatusCondition(&px.Status.Conditions, metav1.Condition{Type: "Ready", Status: metav1.ConditionFalse, Reason: "Fenced"})
-			if err := h.typed.Status().Update(ctx, px); err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, h.API.Status().Update(ctx, px))
 			px.Spec.Fenced = nil
 			if err := c.Update(ctx, px); !apierrors.IsForbidden(err) {
 				t.Errorf("taking off its own fence: %v", err)
@@ -112,7 +97,7 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			}
 			// A person is not bound.
 			for _, o := range append(others, px, lease) {
-				if err := h.typed.Delete(ctx, o); err != nil {
+				if err := h.API.Delete(ctx, o); err != nil {
 					t.Error(err)
 				}
 			}
@@ -124,22 +109,8 @@ func testProxyIdentities(t *testing.T, h *hub) {
 
 func clientOf(t *testing.T, kubeconfig string, err error) client.Client {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		t.Fatal(err)
-	}
-	scheme, err := app.Scheme()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := client.New(cfg, client.Options{Scheme: scheme})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c
+	kubetest.Must(t, err)
+	return kubetest.Client(t, kubetest.Config(t, kubeconfig))
 }
 
 // denied waits until a creation is forbidden with such words; until then it is tried dry.
@@ -147,7 +118,7 @@ func denied(t *testing.T, c client.Client, o client.Object, words string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	err := testkit.Poll(ctx, 50*time.Millisecond, fmt.Sprintf("%T %s to be refused", o, o.GetName()), func(ctx context.Context) error {
+	err := poll.Until(ctx, 50*time.Millisecond, fmt.Sprintf("%T %s to be refused", o, o.GetName()), func(ctx context.Context) error {
 		err := c.Create(ctx, o.DeepCopyObject().(client.Object), client.DryRunAll)
 		if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), words) {
 			return fmt.Errorf("it is not: %w", err)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -193,7 +194,7 @@ func testRefusals(t *testing.T, h *hub) {
 	for _, r := range refusals() {
 		version, kind, _ := strings.Cut(r.kind, " ")
 		t.Run(kind+" "+r.spec, func(t *testing.T) {
-			u := parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: x}\nspec: %s", version, kind, r.spec))
+			u := kubetest.Parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: x}\nspec: %s", version, kind, r.spec))
 			_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
 			checkRefused(t, err, r.says...)
 		})
@@ -228,7 +229,7 @@ func namesRefused() map[string]string {
 func testNames(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	for manifest, says := range namesRefused() {
-		u := parse(t, manifest)
+		u := kubetest.Parse(t, manifest)
 		_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
 		checkRefused(t, err, says)
 	}
@@ -237,7 +238,7 @@ func testNames(t *testing.T, h *hub) {
 		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}\nspec: {namespace: prod-eu}",
 		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: bare}",
 	} {
-		u := parse(t, manifest)
+		u := kubetest.Parse(t, manifest)
 		h.createWithStatus(t, namespace, u)
 	}
 }
@@ -272,7 +273,7 @@ func testAbsurdSizes(t *testing.T, h *hub) {
 	} {
 		version, kind, _ := strings.Cut(test.kind, " ")
 		t.Run(kind+" "+test.path, func(t *testing.T) {
-			u := parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: x}\nspec: {}", version, kind))
+			u := kubetest.Parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: x}\nspec: {}", version, kind))
 			u.Object["spec"] = map[string]any{test.path: test.value}
 			_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
 			checkRefused(t, err, "spec."+test.path, "must have at most")
@@ -287,7 +288,7 @@ func testAbsurdSizes(t *testing.T, h *hub) {
 
 // The largest list with the costliest rule stays within CEL's budget at run time.
 func testCostliestPorts(t *testing.T, h *hub) {
-	u := parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}")
+	u := kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}")
 	u.Object["spec"] = map[string]any{"ports": repeat(100, func(i int) any {
 		return map[string]any{"port": int64(i + 1), "name": fmt.Sprintf("%s%03d", strings.Repeat("a", 60), i), "mode": "HTTPS",
 			"tls": map[string]any{"certificateRefs": repeat(16, func(i int) any { return map[string]any{"name": fmt.Sprintf("c%d", i)} })}}

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	fksconfig "fairlead.dev/fairlead/examples/fks-provider/config"
 	fooconfig "fairlead.dev/fairlead/examples/foo-provider/config"
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -49,16 +49,16 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 			b.Subjects = group(name)
 		}
 		if binding != nil {
-			if err := h.typed.Create(ctx, binding); err != nil {
+			if err := h.API.Create(ctx, binding); err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() {
-				if err := h.typed.Delete(testEnd(t), binding); client.IgnoreNotFound(err) != nil {
+				if err := h.API.Delete(testEnd(t), binding); client.IgnoreNotFound(err) != nil {
 					t.Error(err)
 				}
 			})
 		}
-		path, err := h.control.UserKubeconfig("one", name)
+		path, err := h.UserKubeconfig("one", name)
 		people[name] = clientOf(t, path, err)
 	}
 	in := func(namespace, version, kind string, spec map[string]any) *unstructured.Unstructured {
@@ -82,7 +82,7 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 		{infrastructure, "FKSCluster", map[string]any{}}, {infrastructure, "FKSClusterTemplate", template},
 		{controlPlane, "FKSControlPlane", versioned}, {controlPlane, "FKSControlPlaneTemplate", template},
 	} {
-		kubetest.Eventually(t, time.Minute, kind.name+" to be theirs", func(ctx context.Context) error { // the role is gathered by then
+		poll.Eventually(t, time.Minute, kind.name+" to be theirs", func(ctx context.Context) error { // the role is gathered by then
 			return people["hub's operator"].List(ctx, listOf(in(mine, kind.version, kind.name, nil)), client.InNamespace(theirs))
 		})
 		for who, c := range people {

@@ -39,17 +39,17 @@ func testPeople(t *testing.T, h *hub) {
 		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: v1alpha1.AgentLease}},
 		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: theirs, Name: v1alpha1.AgentLease}},
 	} {
-		if err := h.typed.Create(ctx, o); err != nil {
+		if err := h.API.Create(ctx, o); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			if err := h.typed.Delete(testEnd(t), o); client.IgnoreNotFound(err) != nil {
+			if err := h.API.Delete(testEnd(t), o); client.IgnoreNotFound(err) != nil {
 				t.Error(err)
 			}
 		})
 	}
 	as := func(groups ...string) client.Client {
-		path, err := h.control.UserKubeconfig("somebody-of-"+fmt.Sprint(groups), groups...)
+		path, err := h.UserKubeconfig("somebody-of-"+fmt.Sprint(groups), groups...)
 		return clientOf(t, path, err)
 	}
 	operator, tenant, nobody := as("operators"), as("people"), as("others")

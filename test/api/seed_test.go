@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -26,9 +27,7 @@ func seedManifests(t *testing.T) map[string]string {
 	out := map[string]string{}
 	for _, name := range seedBlocks {
 		_, repaired, err := testkit.Printed("../..", name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		out[name] = loadBalancerOf(t, name, repaired)
 	}
 	return out
@@ -49,9 +48,7 @@ func loadBalancerOf(t *testing.T, name, manifests string) string {
 func read(t *testing.T, elem ...string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(elem...))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return string(b)
 }
 
@@ -59,15 +56,11 @@ func read(t *testing.T, elem ...string) string {
 func TestSeedTable(t *testing.T) {
 	page := read(t, seedDir, "README.md")
 	files, err := filepath.Glob(filepath.Join(seedDir, "*.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for _, f := range files {
 		name := strings.TrimSuffix(filepath.Base(f), ".yaml")
 		printed, repaired, err := testkit.Printed("../..", name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		want := "none"
 		if printed != repaired {
 			var removed, added int
@@ -98,14 +91,12 @@ func testSeedManifests(t *testing.T, h *hub) {
 			"server-side apply": applyWithoutStatus,
 		} {
 			t.Run(name+" by "+how, func(t *testing.T) {
-				manifest := parse(t, text)
+				manifest := kubetest.Parse(t, text)
 				namespace := h.namespace(t)
 				if manifest.GetNamespace() != "" {
 					manifest.SetNamespace(namespace)
 				}
-				if err := apply(t, h, namespace, manifest); err != nil {
-					t.Fatal(err)
-				}
+				kubetest.Must(t, apply(t, h, namespace, manifest))
 				var lb clusterv1.LoadBalancer
 				h.get(t, namespace, "my-cluster-control-plane-lb", &lb)
 				checkSeed(t, name, &lb)
@@ -157,13 +148,9 @@ func checkSeed(t *testing.T, name string, lb *clusterv1.LoadBalancer) {
 func equalYAML(t *testing.T, got, want any) {
 	t.Helper()
 	g, err := yaml.Marshal(got)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	w, err := yaml.Marshal(want)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	if string(g) != string(w) {
 		t.Errorf("got\n%swant\n%s", g, w)
 	}
@@ -196,10 +183,8 @@ func testNulls(t *testing.T, h *hub) {
 			for how, apply := range map[string]func(*testing.T, *hub, string, *unstructured.Unstructured) error{"post": post, "server-side apply": applyWithoutStatus} {
 				t.Run(version+" "+name+" by "+how, func(t *testing.T) {
 					namespace := h.namespace(t)
-					u := parse(t, "apiVersion: cluster.x-k8s.io/"+version+"\nkind: LoadBalancer\nmetadata: {name: x}\nspec: "+spec)
-					if err := apply(t, h, namespace, u); err != nil {
-						t.Fatal(err)
-					}
+					u := kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/"+version+"\nkind: LoadBalancer\nmetadata: {name: x}\nspec: "+spec)
+					kubetest.Must(t, apply(t, h, namespace, u))
 					var lb clusterv1.LoadBalancer
 					h.get(t, namespace, "x", &lb)
 					if e := lb.Spec.Endpoint; e != nil && *e != (clusterv1.Endpoint{}) {

@@ -4,10 +4,8 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"fairlead.dev/fairlead/config/crd"
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
@@ -17,16 +15,14 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/yaml"
 )
 
 // hub is an API server with our kinds.
 type hub struct {
-	config  *rest.Config
-	raw     dynamic.Interface
-	typed   client.Client
-	mapper  meta.RESTMapper
-	control *testkit.ControlPlane
+	*kubetest.Cluster
+	config *rest.Config
+	raw    dynamic.Interface
+	mapper meta.RESTMapper
 }
 
 // TestOnServer runs all tests that need an API server, on one.
@@ -63,33 +59,11 @@ func TestOnServer(t *testing.T) {
 
 func startHub(t *testing.T) *hub {
 	t.Helper()
-	c := kubetest.Start(t, testkit.Options{Name: "hub"})
-	h := &hub{config: c.RESTConfig(), control: c}
-	h.config.QPS = -1
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := crd.Install(ctx, h.config); err != nil {
-		t.Fatal(err)
-	}
-	// Once more: what an upgrade does.
-	if err := crd.Install(ctx, h.config); err != nil {
-		t.Fatal(err)
-	}
-	var err error
-	if h.mapper, err = crd.Mapper(); err != nil {
-		t.Fatal(err)
-	}
-	if h.raw, err = dynamic.NewForConfig(h.config); err != nil {
-		t.Fatal(err)
-	}
-	scheme, err := app.Scheme()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if h.typed, err = client.New(h.config, client.Options{Scheme: scheme}); err != nil {
-		t.Fatal(err)
-	}
-	return h
+	// Install the CRDs twice, as an upgrade does.
+	c := kubetest.StartCluster(t, testkit.Options{Name: "hub"}, crd.Install, crd.Install)
+	mapper, err := crd.Mapper()
+	kubetest.Must(t, err)
+	return &hub{Cluster: c, config: c.RESTConfig(), raw: dynamic.NewForConfigOrDie(c.RESTConfig()), mapper: mapper}
 }
 
 // testEnd is a context for cleanups, which run after the test's own has ended.
@@ -99,9 +73,7 @@ func testEnd(t *testing.T) context.Context { return context.WithoutCancel(t.Cont
 func (h *hub) namespace(t *testing.T) string {
 	t.Helper()
 	n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}}
-	if err := h.typed.Create(t.Context(), n); err != nil {
-		t.Fatal(err)
-	}
+	h.Create(t, n)
 	return n.Name
 }
 
@@ -110,9 +82,7 @@ func (h *hub) resource(t *testing.T, u *unstructured.Unstructured, namespace str
 	t.Helper()
 	gvk := u.GroupVersionKind()
 	m, err := h.mapper.RESTMapping(gvk.GroupKind(), gvk.Version)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	if m.Scope.Name() == meta.RESTScopeNameRoot {
 		return h.raw.Resource(m.Resource)
 	}
@@ -122,19 +92,7 @@ func (h *hub) resource(t *testing.T, u *unstructured.Unstructured, namespace str
 // get reads an object as each Go client does.
 func (h *hub) get(t *testing.T, namespace, name string, into client.Object) {
 	t.Helper()
-	if err := h.typed.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, into); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// parse reads one manifest.
-func parse(t *testing.T, text string) *unstructured.Unstructured {
-	t.Helper()
-	u := &unstructured.Unstructured{}
-	if err := yaml.Unmarshal([]byte(text), &u.Object); err != nil {
-		t.Fatalf("%v in\n%s", err, text)
-	}
-	return u
+	kubetest.Must(t, h.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, into))
 }
 
 // parseAll reads manifests that --- separates.
@@ -142,7 +100,7 @@ func parseAll(t *testing.T, text string) []*unstructured.Unstructured {
 	t.Helper()
 	var out []*unstructured.Unstructured
 	for part := range strings.SplitSeq(text, "\n---\n") {
-		out = append(out, parse(t, part))
+		out = append(out, kubetest.Parse(t, part))
 	}
 	return out
 }

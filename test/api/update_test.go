@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -63,7 +64,7 @@ func testImmutability(t *testing.T, h *hub) {
 		t.Run(test.name, func(t *testing.T) {
 			version, kind, _ := strings.Cut(test.kind, " ")
 			manifest := func(spec string) *unstructured.Unstructured {
-				return parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: subject}\nspec: %s", version, kind, spec))
+				return kubetest.Parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: subject}\nspec: %s", version, kind, spec))
 			}
 			namespace := h.namespace(t)
 			next := h.createWithStatus(t, namespace, manifest(test.before)).DeepCopy()
@@ -85,7 +86,7 @@ func testImmutability(t *testing.T, h *hub) {
 // inputs of build, so that a class's change reaches who left a field out.
 func testDefaults(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
-	h.createWithStatus(t, namespace, parse(t, "apiVersion: cluster.x-k8s.io/v1alpha4\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {ports: [{port: 80}], healthCheck: {type: TCP}, machineHooks: {}, endpoint: {}, selector: {}}"))
+	h.createWithStatus(t, namespace, kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1alpha4\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {ports: [{port: 80}], healthCheck: {type: TCP}, machineHooks: {}, endpoint: {}, selector: {}}"))
 	var lb clusterv1.LoadBalancer
 	h.get(t, namespace, "x", &lb)
 	equalYAML(t, lb.Spec, clusterv1.LoadBalancerSpec{
@@ -99,7 +100,7 @@ func testDefaults(t *testing.T, h *hub) {
 
 // Unknown fields are told of, not swallowed: kubectl asks for strict validation.
 func testUnknownFields(t *testing.T, h *hub) {
-	u := parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {portz: []}")
+	u := kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {portz: []}")
 	_, err := h.resource(t, u, h.namespace(t)).Create(t.Context(), u, metav1.CreateOptions{FieldValidation: metav1.FieldValidationStrict})
 	if !apierrors.IsBadRequest(err) || !strings.Contains(err.Error(), `unknown field "spec.portz"`) {
 		t.Error(err)
@@ -121,7 +122,7 @@ func testWritePaths(t *testing.T, h *hub) {
 			{"status.ports", []any{map[string]any{"port": int64(1) << 31, "protocol": "TCP"}}, []string{"status"}},
 		} {
 			namespace := h.namespace(t)
-			u := h.createWithStatus(t, namespace, parse(t, "apiVersion: cluster.x-k8s.io/"+version+"\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {}\nstatus: {}"))
+			u := h.createWithStatus(t, namespace, kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/"+version+"\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {}\nstatus: {}"))
 			r := h.resource(t, u, namespace)
 			for how, write := range writes(u, strings.Split(test.field, "."), test.value, test.sub) {
 				t.Run(version+" "+test.field+" by "+how, func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -72,7 +72,7 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 	if err := b.tenant.Apply(ctx, objects...); err != nil {
 		return nil, err
 	}
-	err = testkit.Poll(ctx, 50*time.Millisecond, "the Pods", func(ctx context.Context) error {
+	err = poll.Until(ctx, 50*time.Millisecond, "the Pods", func(ctx context.Context) error {
 		d := &appsv1.Deployment{}
 		if err := b.tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "web"}, d); err != nil {
 			return err
@@ -155,7 +155,7 @@ func (b *bench) deleteAll(ctx context.Context, names []string) error {
 		if err := b.tenant.API.Delete(ctx, s); err != nil {
 			return fmt.Errorf("deleting %s: %w", name, err)
 		}
-		return testkit.Poll(ctx, 20*time.Millisecond, name+" to be gone", func(ctx context.Context) error {
+		return poll.Until(ctx, 20*time.Millisecond, name+" to be gone", func(ctx context.Context) error {
 			if err := b.tenant.API.Get(ctx, client.ObjectKeyFromObject(s), &v1.Service{}); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("it is still there (%w)", err)
 			}

@@ -13,10 +13,8 @@ import (
 
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/netns"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
-	v1 "k8s.io/api/core/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 const (
@@ -83,7 +81,7 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	}
 	for _, p := range f.Proxies {
 		way := p.Way(address, port)
-		err := testkit.Poll(waiting, 50*time.Millisecond, p.Name+" to answer", func(ctx context.Context) error {
+		err := poll.Until(waiting, 50*time.Millisecond, p.Name+" to answer", func(ctx context.Context) error {
 			_, err := way.Ask(ctx, "/")
 			return err
 		})
@@ -102,7 +100,7 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	if err := kill(ctx, tenant, tenant.Nodes()[1].Address); err != nil {
 		return err
 	}
-	err = testkit.Poll(waiting, 20*time.Millisecond, "no request to meet the dead node", func(context.Context) error {
+	err = poll.Until(waiting, 20*time.Millisecond, "no request to meet the dead node", func(context.Context) error {
 		met := last.when()
 		if met.Before(died) {
 			met = died
@@ -126,19 +124,11 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 
 // awaitWeb waits until the Service web has an address.
 func awaitWeb(ctx context.Context, t *fleet.Tenant) (a netip.Addr, err error) {
-	return a, testkit.Poll(ctx, 50*time.Millisecond, "the address of web", func(ctx context.Context) error {
-		s := &v1.Service{}
-		if err := t.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "web"}, s); err != nil {
-			return err
-		}
-		for _, i := range s.Status.LoadBalancer.Ingress {
-			if parsed, err := netip.ParseAddr(i.IP); err == nil && parsed.Is4() {
-				a = parsed
-				return nil
-			}
-		}
-		return errors.New("it has none")
+	err = poll.Until(ctx, 50*time.Millisecond, "the address of web", func(ctx context.Context) (err error) {
+		a, err = t.ServiceAddress(ctx, "web")
+		return err
 	})
+	return a, err
 }
 
 // kill drops all packets to a node, in the network namespace of the nodes.

@@ -15,7 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	agentservice "fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -114,7 +114,7 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 		return nil, fmt.Errorf("creating tenant %s: %w", t.name, err)
 	}
 	account := client.ObjectKey{Namespace: t.name, Name: v1alpha1.AgentServiceAccount}
-	err := testkit.Poll(ctx, 20*time.Millisecond, "the manager to make "+account.String(), func(ctx context.Context) error {
+	err := poll.Until(ctx, 20*time.Millisecond, "the manager to make "+account.String(), func(ctx context.Context) error {
 		return h.Hub.API.Get(ctx, account, &v1.ServiceAccount{})
 	})
 	if err != nil {
@@ -144,7 +144,7 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 	// The agent's identity gets its rights a moment after it was made.
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return t, testkit.Poll(ctx, 50*time.Millisecond, "the nodes of "+t.name, func(ctx context.Context) error {
+	return t, poll.Until(ctx, 50*time.Millisecond, "the nodes of "+t.name, func(ctx context.Context) error {
 		return client.IgnoreAlreadyExists(t.hub.Create(ctx, g.DeepCopy()))
 	})
 }
@@ -212,7 +212,7 @@ func (h *hollow) fill(ctx context.Context, size int) (*filled, error) {
 	waiting, cancel := context.WithTimeout(ctx, 4*patience)
 	defer cancel()
 	said := time.Now()
-	err = testkit.Poll(waiting, 50*time.Millisecond, fmt.Sprintf("%d LoadBalancers more to be programmed", f.count), func(context.Context) error {
+	err = poll.Until(waiting, 50*time.Millisecond, fmt.Sprintf("%d LoadBalancers more to be programmed", f.count), func(context.Context) error {
 		n := h.events.countProgrammed() - before
 		if time.Since(said) > sayEvery {
 			said = time.Now()
@@ -285,7 +285,7 @@ func (h *hollow) someServed(ctx context.Context) ([]netip.AddrPort, error) {
 
 // accepts waits until somebody accepts connections there.
 func accepts(ctx context.Context, at netip.AddrPort) error {
-	return testkit.Poll(ctx, 5*time.Millisecond, at.String()+" to accept connections", func(ctx context.Context) error {
+	return poll.Until(ctx, 5*time.Millisecond, at.String()+" to accept connections", func(ctx context.Context) error {
 		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", at.String())
 		if err != nil {
 			return err

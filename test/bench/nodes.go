@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -58,7 +58,7 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	most := 0
-	err = testkit.Poll(waiting, 100*time.Millisecond, "all nodes in the hub", func(ctx context.Context) error {
+	err = poll.Until(waiting, 100*time.Millisecond, "all nodes in the hub", func(ctx context.Context) error {
 		groups, known := &v1alpha1.TargetGroupList{}, 0
 		if err := b.Hub.API.List(ctx, groups, client.InNamespace(b.tenant.Name())); err != nil {
 			return err

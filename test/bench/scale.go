@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -264,7 +265,7 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 	if err := proxy.HandOver(filepath.Join(filepath.Dir(h.Dir), "fairlead")); err != nil {
 		return err
 	}
-	err = testkit.Poll(ctx, 20*time.Millisecond, proxy.Name+" to be another process", func(ctx context.Context) error {
+	err = poll.Until(ctx, 20*time.Millisecond, proxy.Name+" to be another process", func(ctx context.Context) error {
 		now, err := h.boot(ctx, proxy.Name)
 		if err == nil && now == before {
 			err = fmt.Errorf("its boot is still %s", now)

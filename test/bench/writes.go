@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
@@ -93,7 +94,7 @@ func (b *bench) settle(ctx context.Context, quiet time.Duration) error {
 	last := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return testkit.Poll(ctx, 100*time.Millisecond, "quiet", func(context.Context) error {
+	return poll.Until(ctx, 100*time.Millisecond, "quiet", func(context.Context) error {
 		w, end, err := b.writesSince(from)
 		if err != nil {
 			return err

@@ -14,8 +14,6 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
@@ -40,7 +38,7 @@ func TestManagementCluster(t *testing.T) {
 	here.installKinds(filepath.Join(root(t), "bin", "capi", "crd"))
 	here.startProviders()
 	here.startAgent(tenant, elsewhere)
-	here.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
+	here.Ensure(here.t, kubetest.Namespace(namespace))
 
 	l := overHeldMembers(namespace)
 	l.Spec.ClassName = plane.name
@@ -59,11 +57,9 @@ func TestManagementCluster(t *testing.T) {
 func (h *hub) startAgent(tenant string, elsewhere *hub) {
 	h.t.Helper()
 	ctx, cfg := h.t.Context(), h.RESTConfig()
-	if err := errors.Join(crd.Install(ctx, cfg), rbac.InstallTenant(ctx, cfg), rbac.InstallManagement(ctx, cfg)); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, errors.Join(crd.Install(ctx, cfg), rbac.InstallTenant(ctx, cfg), rbac.InstallManagement(ctx, cfg)))
 	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "agent", Path: h.program, Args: []string{"agent", "--management",
-		"--kubeconfig=" + h.account(v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount), "--tenant=" + tenant,
-		"--hub-kubeconfig=" + elsewhere.account(tenant, v1alpha1.AgentServiceAccount)}})
+		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount), "--tenant=" + tenant,
+		"--hub-kubeconfig=" + elsewhere.KubeconfigFor(elsewhere.t, tenant, v1alpha1.AgentServiceAccount)}})
 	h.stopManager = h.kept(h.manager)
 }

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/utils/ptr"
@@ -51,34 +52,28 @@ func (h *hub) carry(cluster *capiv1.Cluster, to *hub) *carried {
 	for _, x := range []*hub{h, to} {
 		x.operators(cluster.Namespace, "127.79.50.0/24", dataPlanes[0])
 		x.startFooProvider()
-		x.create(&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: foo.name}, Spec: foo.serve(x, foo.name)})
+		x.Ensure(x.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: foo.name}, Spec: foo.serve(x, foo.name)})
 	}
 	kubetest.StartProcess(h.t, h.proxy(dataPlanes[0]))
 	machines := []netip.Addr{netip.MustParseAddr("127.77.50.10"), netip.MustParseAddr("127.77.50.11")}
 	names := []string{machines[0].String(), machines[1].String()}
 	for _, class := range []string{cluster.Namespace, foo.name} {
 		b := &balancer{LoadBalancer: overWorkers(cluster, class)}
-		h.create(b.LoadBalancer)
+		h.Ensure(h.t, b.LoadBalancer)
 		b.at = h.served(b.LoadBalancer)
 		c.balancers, names = append(c.balancers, b), append(names, b.at.Addr().String())
 	}
 	cert, key, err := serving(nil, names...)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(cert)
 	behind := startAnswering(h.t)
 	for i, address := range machines {
 		c.machines = append(c.machines, h.worker(cluster, fmt.Sprintf("worker-%d", i), address))
 		f, err := startFront(c.machines[i].Name, netip.AddrPortFrom(address, apiServerPort), behind, pair)
-		if err != nil {
-			h.t.Fatal(err)
-		}
+		kubetest.Must(h.t, err)
 		h.t.Cleanup(f.crash)
 	}
 	for _, b := range c.balancers {
@@ -115,7 +110,7 @@ func (h *hub) worker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv
 			InfrastructureRef: capiv1.ContractVersionedObjectReference{APIGroup: "infrastructure.cluster.x-k8s.io", Kind: "DevMachine", Name: name},
 		},
 	}
-	h.create(m)
+	h.Ensure(h.t, m)
 	h.runs(m, capiv1.MachineStatus{
 		NodeRef:   capiv1.MachineNodeReference{Name: name},
 		Addresses: capiv1.MachineAddresses{{Type: capiv1.MachineInternalIP, Address: at.String()}},
@@ -126,7 +121,7 @@ func (h *hub) worker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv
 // runs gives a Machine its status.
 func (h *hub) runs(m *capiv1.Machine, s capiv1.MachineStatus) {
 	h.t.Helper()
-	change(h, m, h.api.Status().Patch, func() { m.Status = s })
+	change(h, m, h.API.Status().Patch, func() { m.Status = s })
 }
 
 // startAnswering starts what an API server of each Machine answers with, as far as visitors ask.
@@ -155,13 +150,13 @@ func startAnswering(t testing.TB) netip.AddrPort {
 func (c *carried) has(h *hub, b *balancer) {
 	c.t.Helper()
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: b.Namespace, Name: b.Name}}
-	wait(c.t, h.api, l, soon, "to send to all Machines, as before", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(c.t, h.API, l, soon, "to send to all Machines, as before", func(l *clusterv1.LoadBalancer) error {
 		if s := l.Status; len(s.Addresses) != 1 || s.Addresses[0].Value != b.at.Addr().String() || len(s.ActiveTargets) != len(c.machines) {
 			return fmt.Errorf("its status is %+v", s)
 		}
 		for _, m := range c.machines {
 			has := &capiv1.Machine{}
-			if err := h.api.Get(c.t.Context(), client.ObjectKeyFromObject(m), has); err != nil {
+			if err := h.API.Get(c.t.Context(), client.ObjectKeyFromObject(m), has); err != nil {
 				return err
 			}
 			if !lifecycle.Hooked(has.Annotations, l.Name) {
@@ -177,14 +172,12 @@ func (h *hub) outside(l *clusterv1.LoadBalancer) string {
 	h.t.Helper()
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(api.GroupVersion.WithKind("FooLoadBalancer"))
-	err := h.api.Get(h.t.Context(), client.ObjectKeyFromObject(l), o)
+	err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(l), o)
 	if client.IgnoreNotFound(err) != nil {
 		h.t.Fatal(err)
 	}
 	id, _, err := unstructured.NestedString(o.Object, "spec", "id")
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	return id
 }
 
@@ -203,13 +196,13 @@ func (c *carried) are(from, to *hub) {
 	c.visited()
 	for _, m := range c.machines {
 		there := &capiv1.Machine{ObjectMeta: metav1.ObjectMeta{Namespace: m.Namespace, Name: m.Name}}
-		wait(c.t, to.api, there, soon, "to have moved", func(*capiv1.Machine) error { return nil })
+		kubetest.WaitSlow(c.t, to.API, there, soon, "to have moved", func(*capiv1.Machine) error { return nil })
 		to.runs(there, m.Status)
 	}
 	// The proxy applies the targets of the new hub, so it must not switch before they are complete.
-	kubetest.Eventually(c.t, soon, "the new hub to have all targets", func(ctx context.Context) error {
+	poll.Eventually(c.t, soon, "the new hub to have all targets", func(ctx context.Context) error {
 		var groups v1alpha1.TargetGroupList
-		if err := to.api.List(ctx, &groups, client.MatchingLabels{v1alpha1.LabelFor: c.balancers[0].Name}); err != nil {
+		if err := to.API.List(ctx, &groups, client.MatchingLabels{v1alpha1.LabelFor: c.balancers[0].Name}); err != nil {
 			return err
 		}
 		serving := 0

@@ -57,7 +57,7 @@ func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(c
 		hub: h.in(t), namespace: namespace, machines: machines, wake: make(chan struct{}, 1), observe: observe,
 		addresses: map[string]netip.Addr{}, fronts: map[string]*front{},
 	}
-	objects, err := cache.New(h.RESTConfig(), cache.Options{Scheme: h.scheme, DefaultNamespaces: map[string]cache.Config{namespace: {}}})
+	objects, err := cache.New(h.RESTConfig(), cache.Options{Scheme: h.API.Scheme(), DefaultNamespaces: map[string]cache.Config{namespace: {}}})
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -231,7 +231,7 @@ func (c *cloud) giveAddress(ctx context.Context, dev *unstructured.Unstructured,
 	if err != nil {
 		return err
 	}
-	return c.hub.api.Status().Patch(ctx, infra(dev.GetKind(), dev.GetNamespace(), dev.GetName()), client.RawPatch(types.MergePatchType, patch))
+	return c.hub.API.Status().Patch(ctx, infra(dev.GetKind(), dev.GetNamespace(), dev.GetName()), client.RawPatch(types.MergePatchType, patch))
 }
 
 // is says whether a condition is true. A Machine's API server runs from APIServerProvisioned on, but the in-memory infrastructure says before
@@ -249,13 +249,13 @@ func is(dev *unstructured.Unstructured, condition string) bool {
 // startFront starts the front of a Machine, with a certificate of its cluster's authority for its own address and the endpoint's.
 func (c *cloud) startFront(ctx context.Context, m *capiv1.Machine, at netip.AddrPort) (*front, error) {
 	cluster, ca, dev := &capiv1.Cluster{}, &corev1.Secret{}, infra("DevCluster", m.Namespace, m.Spec.ClusterName)
-	if err := c.hub.api.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.ClusterName}, cluster); err != nil {
+	if err := c.hub.API.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.ClusterName}, cluster); err != nil {
 		return nil, err
 	}
-	if err := c.hub.api.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.ClusterName + "-ca"}, ca); err != nil {
+	if err := c.hub.API.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.ClusterName + "-ca"}, ca); err != nil {
 		return nil, err
 	}
-	if err := c.hub.api.Get(ctx, client.ObjectKeyFromObject(dev), dev); err != nil {
+	if err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(dev), dev); err != nil {
 		return nil, err
 	}
 	port, found, err := unstructured.NestedInt64(dev.Object, "spec", "controlPlaneEndpoint", "port")

@@ -16,6 +16,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -60,20 +61,18 @@ func (h *hub) startCluster(machines netip.Prefix, l *clusterv1.LoadBalancer, m m
 	c := &cluster{t: h.t, hub: h, namespace: l.Namespace, loadBalancer: l, members: m}
 	c.cloud = h.startCloud(l.Namespace, machines, observe)
 	seen := h.watch(l.Namespace)
-	h.create(l)
+	h.Ensure(h.t, l)
 	c.endpoint = h.served(l)
 	objects, err := parse(clusterYAML)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	for _, o := range objects {
 		u := &unstructured.Unstructured{Object: o}
 		u.SetNamespace(c.namespace)
-		h.create(u)
+		h.Ensure(h.t, u)
 	}
 	c.publish()
 	if m != written {
-		kubetest.Eventually(h.t, soon, "the endpoint of "+l.Namespace+" to be seen", func(context.Context) error { return seen.has(1) })
+		poll.Eventually(h.t, soon, "the endpoint of "+l.Namespace+" to be seen", func(context.Context) error { return seen.has(1) })
 		c.published = seen.delays()[0]
 		h.t.Logf("%s: endpoint published %s after its load balancer was served", c.namespace, c.published.Round(time.Millisecond))
 		if *all && c.published > promptly {
@@ -97,11 +96,11 @@ func (c *cluster) in(t testing.TB) *cluster {
 func (c *cluster) publish() {
 	c.t.Helper()
 	if c.members == written {
-		c.hub.create(&clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: clusterName}, Spec: clusterv1.ClusterEndpointSpec{
+		c.hub.Ensure(c.hub.t, &clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: clusterName}, Spec: clusterv1.ClusterEndpointSpec{
 			Cluster: clusterName, Host: c.endpoint.Addr().String(), Port: int32(c.endpoint.Port()), Type: clusterv1.ClusterEndpointExternalControlPlane,
 		}})
 	}
-	wait(c.t, c.hub.api, c.object(), soon, "endpoint "+c.endpoint.String(), func(o *capiv1.Cluster) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.object(), soon, "endpoint "+c.endpoint.String(), func(o *capiv1.Cluster) error {
 		e := o.Spec.ControlPlaneEndpoint
 		if got := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))); got != c.endpoint.String() {
 			return fmt.Errorf("it has %s", got)
@@ -109,9 +108,7 @@ func (c *cluster) publish() {
 		return nil
 	})
 	patch := []byte(`{"metadata":{"annotations":{"` + capiv1.PausedAnnotation + `":null}}}`)
-	if err := c.hub.api.Patch(c.t.Context(), infra("DevCluster", c.namespace, clusterName), client.RawPatch(types.MergePatchType, patch)); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), infra("DevCluster", c.namespace, clusterName), client.RawPatch(types.MergePatchType, patch)))
 }
 
 func (c *cluster) object() *capiv1.Cluster {
@@ -125,7 +122,7 @@ func (c *cluster) controlPlane() *kcpv1.KubeadmControlPlane {
 // settle waits until the control plane is as it is wanted, with that many members, all available, and none besides.
 func (c *cluster) settle(replicas int32) {
 	c.t.Helper()
-	wait(c.t, c.hub.api, c.controlPlane(), patience, fmt.Sprintf("%d members", replicas), func(p *kcpv1.KubeadmControlPlane) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.controlPlane(), patience, fmt.Sprintf("%d members", replicas), func(p *kcpv1.KubeadmControlPlane) error {
 		if p.Status.ObservedGeneration != p.Generation {
 			return fmt.Errorf("its controller has seen generation %d, not %d", p.Status.ObservedGeneration, p.Generation)
 		}
@@ -166,9 +163,7 @@ func (c *cluster) rollOut(version string, replicas int32) {
 func (c *cluster) change(patch string, replicas int32) {
 	c.t.Helper()
 	began := time.Now()
-	if err := c.hub.api.Patch(c.t.Context(), c.controlPlane(), client.RawPatch(types.MergePatchType, []byte(patch))); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), c.controlPlane(), client.RawPatch(types.MergePatchType, []byte(patch))))
 	c.settle(replicas)
 	c.t.Logf("%s: %s after %s", c.namespace, patch, time.Since(began).Round(time.Second))
 }
@@ -177,8 +172,8 @@ func (c *cluster) change(patch string, replicas int32) {
 func (c *cluster) machines() []capiv1.Machine {
 	c.t.Helper()
 	list := &capiv1.MachineList{}
-	kubetest.Eventually(c.t, soon, "the Machines of "+c.namespace, func(ctx context.Context) error {
-		return c.hub.api.List(ctx, list, client.InNamespace(c.namespace))
+	poll.Eventually(c.t, soon, "the Machines of "+c.namespace, func(ctx context.Context) error {
+		return c.hub.API.List(ctx, list, client.InNamespace(c.namespace))
 	})
 	return list.Items
 }
@@ -186,9 +181,7 @@ func (c *cluster) machines() []capiv1.Machine {
 func (c *cluster) machine(name string) *capiv1.Machine {
 	c.t.Helper()
 	m := &capiv1.Machine{}
-	if err := c.hub.api.Get(c.t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, m); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.API.Get(c.t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, m))
 	return m
 }
 
@@ -196,9 +189,7 @@ func (c *cluster) machine(name string) *capiv1.Machine {
 func (c *cluster) front(machine string) *front {
 	c.t.Helper()
 	f, err := c.cloud.front(machine)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, err)
 	return f
 }
 
@@ -222,9 +213,9 @@ func (c *cluster) replaced(m *capiv1.Machine, replicas int32) {
 // gone waits until a Machine is.
 func (c *cluster) gone(m *capiv1.Machine) {
 	c.t.Helper()
-	kubetest.Eventually(c.t, patience, nameOf(m)+" to be gone", func(ctx context.Context) error {
+	poll.Eventually(c.t, patience, kubetest.Describe(m)+" to be gone", func(ctx context.Context) error {
 		has := &capiv1.Machine{}
-		err := c.hub.api.Get(ctx, client.ObjectKeyFromObject(m), has)
+		err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(m), has)
 		if err == nil && has.UID == m.UID {
 			return fmt.Errorf("it is there: %v", whatIsWrong(has.Status.Conditions))
 		}
@@ -235,22 +226,16 @@ func (c *cluster) gone(m *capiv1.Machine) {
 // patch changes a Machine.
 func (c *cluster) patch(m *capiv1.Machine, patch string) {
 	c.t.Helper()
-	if err := c.hub.api.Patch(c.t.Context(), m, client.RawPatch(types.MergePatchType, []byte(patch))); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), m, client.RawPatch(types.MergePatchType, []byte(patch))))
 }
 
 // visited begins to visit the control plane, as its kubeconfig says how.
 func (c *cluster) visited() *visitor {
 	c.t.Helper()
 	secret := &corev1.Secret{}
-	if err := c.hub.api.Get(c.t.Context(), client.ObjectKey{Namespace: c.namespace, Name: clusterName + "-kubeconfig"}, secret); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.API.Get(c.t.Context(), client.ObjectKey{Namespace: c.namespace, Name: clusterName + "-kubeconfig"}, secret))
 	config, err := clientcmd.RESTConfigFromKubeConfig(secret.Data["value"])
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, err)
 	if want := "https://" + c.endpoint.String(); config.Host != want {
 		c.t.Fatalf("the kubeconfig leads to %s, not by the load balancer at %s", config.Host, want)
 	}
@@ -265,11 +250,9 @@ func (c *cluster) visited() *visitor {
 func (c *cluster) delete() {
 	c.t.Helper()
 	began := time.Now()
-	if err := c.hub.api.Delete(c.t.Context(), c.object()); err != nil {
-		c.t.Fatal(err)
-	}
-	kubetest.Eventually(c.t, patience, "Cluster "+c.namespace+"/"+clusterName+" to be gone", func(ctx context.Context) error {
-		err := c.hub.api.Get(ctx, client.ObjectKeyFromObject(c.object()), c.object())
+	kubetest.Must(c.t, c.hub.API.Delete(c.t.Context(), c.object()))
+	poll.Eventually(c.t, patience, "Cluster "+c.namespace+"/"+clusterName+" to be gone", func(ctx context.Context) error {
+		err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(c.object()), c.object())
 		if err == nil {
 			return fmt.Errorf("it is there, with %d Machines", len(c.machines()))
 		}

@@ -17,6 +17,7 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -68,7 +69,7 @@ func TestClusterctl(t *testing.T) {
 	to.state = from.state // of the proxy, which follows
 	carried := from.carry(moved.cluster(), to)
 	c.must(t, "move", "--dry-run", "--namespace="+clusters, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
-	if o := moved.cluster(); from.api.Get(t.Context(), client.ObjectKeyFromObject(o), o) != nil || ptr.Deref(o.Spec.Paused, false) {
+	if o := moved.cluster(); from.API.Get(t.Context(), client.ObjectKeyFromObject(o), o) != nil || ptr.Deref(o.Spec.Paused, false) {
 		t.Errorf("a dry run changed the Cluster: %+v", o.Spec)
 	}
 	c.must(t, "move", "--namespace="+clusters, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
@@ -115,9 +116,7 @@ func newClusterctl(t *testing.T) *clusterctl {
 	core := []string{"apiVersion: v1\nkind: Namespace\nmetadata: {name: capi-system}\n"}
 	for _, file := range kinds {
 		b, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		core = append(core, string(b))
 	}
 	dir = filepath.Join(c.repository, "cluster-api", "v1.14.2")
@@ -133,9 +132,7 @@ releaseSeries: [{major: 1, minor: 14, contract: v1beta2}]
 		os.WriteFile(filepath.Join(dir, "core-components.yaml"), []byte(strings.Join(core, "\n---\n")), 0o600),
 		os.WriteFile(filepath.Join(dir, "metadata.yaml"), []byte(metadata), 0o600),
 		os.WriteFile(c.config, []byte(config), 0o600))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return c
 }
 
@@ -146,7 +143,7 @@ func (c *clusterctl) init(t *testing.T, h *hub, release string) {
 	h.isInstalled(c.release(release), c.image)
 	for _, o := range documents(h, filepath.Join(c.release(release), "proxies.yaml")) {
 		if group := (&unstructured.Unstructured{Object: o}).GroupVersionKind().Group; group != "flowcontrol.apiserver.k8s.io" { // which is switched off here
-			h.create(&unstructured.Unstructured{Object: o})
+			h.Ensure(h.t, &unstructured.Unstructured{Object: o})
 		}
 	}
 }
@@ -185,9 +182,7 @@ func (c *clusterctl) run(t *testing.T, args ...string) (string, error) {
 func (c *clusterctl) must(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := c.run(t, args...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return out
 }
 
@@ -198,7 +193,7 @@ func management(t *testing.T, name string) *hub {
 	h := startHub(t, name, t.TempDir())
 	for _, kind := range []string{"Issuer", "Certificate"} {
 		plural := strings.ToLower(kind) + "s"
-		h.create(&unstructured.Unstructured{Object: map[string]any{
+		h.Ensure(h.t, &unstructured.Unstructured{Object: map[string]any{
 			"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": map[string]any{"name": plural + ".cert-manager.io"},
 			"spec": map[string]any{
 				"group": "cert-manager.io", "scope": "Namespaced", "names": map[string]any{"kind": kind, "plural": plural},
@@ -209,8 +204,8 @@ func management(t *testing.T, name string) *hub {
 		}})
 	}
 	for _, kind := range []string{"Issuer", "Certificate"} { // the command looks for cert-manager elsewhere when it finds one missing
-		kubetest.Eventually(t, soon, kind+" to be served", func(context.Context) error {
-			_, err := h.api.RESTMapper().RESTMapping(schema.GroupKind{Group: "cert-manager.io", Kind: kind}, "v1")
+		poll.Eventually(t, soon, kind+" to be served", func(context.Context) error {
+			_, err := h.API.RESTMapper().RESTMapping(schema.GroupKind{Group: "cert-manager.io", Kind: kind}, "v1")
 			return err
 		})
 	}
@@ -227,9 +222,7 @@ func policyOfProxies() client.Object {
 
 func (h *hub) uid(o client.Object) string {
 	h.t.Helper()
-	if err := h.api.Get(h.t.Context(), client.ObjectKeyFromObject(o), o); err != nil {
-		h.t.Fatal(err)
-	}
+	h.Get(h.t, o)
 	return string(o.GetUID())
 }
 
@@ -244,7 +237,7 @@ func (h *hub) isInstalled(release, image string) {
 		got := &unstructured.Unstructured{}
 		w := &unstructured.Unstructured{Object: want}
 		got.SetGroupVersionKind(w.GroupVersionKind())
-		if err := h.api.Get(h.t.Context(), client.ObjectKeyFromObject(w), got); err != nil {
+		if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(w), got); err != nil {
 			h.t.Errorf("%s %s: %v", w.GetKind(), w.GetName(), err)
 		} else if err := covers(got.Object, want, w.GetKind()+" "+w.GetName(), image); err != nil {
 			h.t.Error(err)
@@ -253,7 +246,7 @@ func (h *hub) isInstalled(release, image string) {
 	provider := &unstructured.Unstructured{}
 	provider.SetAPIVersion("clusterctl.cluster.x-k8s.io/v1alpha3")
 	provider.SetKind("Provider")
-	if err := h.api.Get(h.t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "addon-fairlead"}, provider); err != nil {
+	if err := h.API.Get(h.t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "addon-fairlead"}, provider); err != nil {
 		h.t.Error(err)
 	} else if provider.Object["version"] != filepath.Base(release) {
 		h.t.Errorf("the inventory says version %v", provider.Object["version"])
@@ -307,14 +300,14 @@ func (h *hub) isGone() {
 		"Deployment":     &unstructured.Unstructured{Object: map[string]any{"apiVersion": "apps/v1", "kind": "Deployment"}},
 		"ServiceAccount": &corev1.ServiceAccount{},
 	} {
-		kubetest.Eventually(h.t, soon, kind+" to go", func(ctx context.Context) error {
-			if err := h.api.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, o); !apierrors.IsNotFound(err) {
+		poll.Eventually(h.t, soon, kind+" to go", func(ctx context.Context) error {
+			if err := h.API.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, o); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("it is there (%w)", err)
 			}
 			return nil
 		})
 	}
-	if err := h.api.List(h.t.Context(), &clusterv1.LoadBalancerList{}); err != nil {
+	if err := h.API.List(h.t.Context(), &clusterv1.LoadBalancerList{}); err != nil {
 		h.t.Errorf("LoadBalancers are served no more: %v", err)
 	}
 }
@@ -323,7 +316,7 @@ func (h *hub) isGone() {
 func (h *hub) startManager(port int) *testkit.Process {
 	h.t.Helper()
 	return kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: kubetest.Build(h.t, "cmd/fairlead"), Args: []string{"manager",
-		"--kubeconfig=" + h.account(v1alpha1.SystemNamespace, "fairlead-manager"), fmt.Sprintf("--metrics-address=127.0.0.1:%d", port)}})
+		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), fmt.Sprintf("--metrics-address=127.0.0.1:%d", port)}})
 }
 
 // movables are a Cluster and what of ours goes with it.
@@ -344,9 +337,9 @@ func (h *hub) movable() *movables {
 	named := m.cluster().ObjectMeta
 	cluster := m.cluster()
 	cluster.Spec.ControlPlaneRef = capiv1.ContractVersionedObjectReference{APIGroup: controlplanev1.GroupVersion.Group, Kind: "ExternalControlPlane", Name: named.Name}
-	h.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: clusters}}, cluster)
+	h.Ensure(h.t, kubetest.Namespace(clusters), cluster)
 	// What Cluster API's core would say: nothing of it may be on its way when a Cluster moves.
-	change(h, cluster, h.api.Status().Patch, func() {
+	change(h, cluster, h.API.Status().Patch, func() {
 		cluster.Status.Initialization = capiv1.ClusterInitializationStatus{InfrastructureProvisioned: ptr.To(true), ControlPlaneInitialized: ptr.To(true)}
 		meta.SetStatusCondition(&cluster.Status.Conditions, metav1.Condition{Type: capiv1.ClusterControlPlaneInitializedCondition, Status: metav1.ConditionTrue, Reason: capiv1.ClusterControlPlaneInitializedReason})
 	})
@@ -355,9 +348,9 @@ func (h *hub) movable() *movables {
 		ClassName: "edge", ClusterName: cluster.Name, Ports: []clusterv1.Port{{Port: 6443}},
 	}}
 	ep := &clusterv1.ClusterEndpoint{ObjectMeta: named, Spec: clusterv1.ClusterEndpointSpec{Cluster: cluster.Name, Host: "api.example.com", Port: 6443, Type: clusterv1.ClusterEndpointExternalControlPlane}}
-	h.create(&controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: cluster.Name, OwnerReferences: []metav1.OwnerReference{owner}}}, lb, ep)
-	wait(h.t, h.api, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
-	wait(h.t, h.api, lb, soon, "seen by the manager", func(l *clusterv1.LoadBalancer) error {
+	h.Ensure(h.t, &controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: cluster.Name, OwnerReferences: []metav1.OwnerReference{owner}}}, lb, ep)
+	kubetest.WaitSlow(h.t, h.API, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
+	kubetest.WaitSlow(h.t, h.API, lb, soon, "seen by the manager", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Conditions) == 0 {
 			return errors.New("it has no condition yet")
 		}
@@ -372,16 +365,14 @@ func change[T client.Object](h *hub, o T, patch func(context.Context, client.Obj
 	h.t.Helper()
 	before := o.DeepCopyObject().(client.Object)
 	f()
-	if err := patch(h.t.Context(), o, client.MergeFrom(before)); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, patch(h.t.Context(), o, client.MergeFrom(before)))
 }
 
 // are holds both hubs to the move: all is in one as it was in the other, which has nothing left of it.
 func (m *movables) are(from, to *hub) {
 	m.t.Helper()
 	cluster := m.cluster()
-	wait(m.t, to.api, cluster, soon, "to go on", func(c *capiv1.Cluster) error {
+	kubetest.WaitSlow(m.t, to.API, cluster, soon, "to go on", func(c *capiv1.Cluster) error {
 		if ptr.Deref(c.Spec.Paused, false) || c.Spec.ControlPlaneEndpoint.Host != m.ep.Host {
 			return fmt.Errorf("it is %+v", c.Spec)
 		}
@@ -390,8 +381,8 @@ func (m *movables) are(from, to *hub) {
 	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: "my-cluster-api"}}
 	ep := &clusterv1.ClusterEndpoint{ObjectMeta: m.cluster().ObjectMeta}
 	xcp := &controlplanev1.ExternalControlPlane{ObjectMeta: m.cluster().ObjectMeta}
-	wait(m.t, to.api, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
-	wait(m.t, to.api, lb, soon, "seen by the manager", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(m.t, to.API, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
+	kubetest.WaitSlow(m.t, to.API, lb, soon, "seen by the manager", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Conditions) == 0 {
 			return errors.New("it has no condition yet")
 		}
@@ -400,15 +391,15 @@ func (m *movables) are(from, to *hub) {
 	if !reflect.DeepEqual(lb.Spec, m.lb) || !reflect.DeepEqual(ep.Spec, m.ep) {
 		m.t.Errorf("there they are\n%+v\n%+v\nand were\n%+v\n%+v", lb.Spec, ep.Spec, m.lb, m.ep)
 	}
-	wait(m.t, to.api, xcp, soon, "the Cluster's", func(x *controlplanev1.ExternalControlPlane) error {
+	kubetest.WaitSlow(m.t, to.API, xcp, soon, "the Cluster's", func(x *controlplanev1.ExternalControlPlane) error {
 		if len(x.OwnerReferences) != 1 || x.OwnerReferences[0].UID != cluster.UID {
 			return fmt.Errorf("its owners are %v", x.OwnerReferences)
 		}
 		return nil
 	})
 	for _, o := range []client.Object{m.cluster(), lb, ep, xcp} {
-		kubetest.Eventually(m.t, soon, nameOf(o)+" to be gone", func(ctx context.Context) error {
-			if err := from.api.Get(ctx, client.ObjectKeyFromObject(o), o); !apierrors.IsNotFound(err) {
+		poll.Eventually(m.t, soon, kubetest.Describe(o)+" to be gone", func(ctx context.Context) error {
+			if err := from.API.Get(ctx, client.ObjectKeyFromObject(o), o); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("it is there (%w)", err)
 			}
 			return nil

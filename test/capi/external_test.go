@@ -11,6 +11,7 @@ import (
 
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
@@ -23,9 +24,7 @@ import (
 func externalControlPlane(h *hub) {
 	const namespace, name = "external", "elsewhere"
 	kubeconfig, err := os.ReadFile(h.Kubeconfig())
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	labels := map[string]string{capiv1.ClusterNameLabel: name}
 	meta := metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: labels}
 	at := h.APIServerAddress()
@@ -33,15 +32,13 @@ func externalControlPlane(h *hub) {
 		APIGroup: controlplanev1.GroupVersion.Group, Kind: "ExternalControlPlane", Name: name,
 	}}}
 	cert, key, err := serving(nil, at.Addr().String())
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	authority := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name + "-ca", Labels: labels},
 		Type:       capiv1.ClusterSecretType, Data: map[string][]byte{"tls.crt": cert, "tls.key": key},
 	}
-	h.create(
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}},
+	h.Ensure(h.t,
+		kubetest.Namespace(namespace),
 		&corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name + "-kubeconfig", Labels: labels},
 			Type:       capiv1.ClusterSecretType, Data: map[string][]byte{"value": kubeconfig},
@@ -51,7 +48,7 @@ func externalControlPlane(h *hub) {
 			ControlPlaneEndpoint: &controlplanev1.APIEndpoint{Host: at.Addr().String(), Port: int32(at.Port())},
 		}},
 	)
-	wait(h.t, h.api, cluster, soon, "initialized and available", func(c *capiv1.Cluster) error {
+	kubetest.WaitSlow(h.t, h.API, cluster, soon, "initialized and available", func(c *capiv1.Cluster) error {
 		e := c.Spec.ControlPlaneEndpoint
 		if got := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))); got != at.String() {
 			return fmt.Errorf("its endpoint is %s", got)
@@ -71,8 +68,8 @@ func externalControlPlane(h *hub) {
 	config := &bootstrapv1.KubeadmConfig{ObjectMeta: meta, Spec: bootstrapv1.KubeadmConfigSpec{JoinConfiguration: bootstrapv1.JoinConfiguration{
 		NodeRegistration: bootstrapv1.NodeRegistrationOptions{CRISocket: "unix:///run/containerd/containerd.sock"},
 	}}}
-	h.create(authority, config, worker)
-	wait(h.t, h.api, config, patience, "what a worker joins with", func(c *bootstrapv1.KubeadmConfig) error {
+	h.Ensure(h.t, authority, config, worker)
+	kubetest.WaitSlow(h.t, h.API, config, patience, "what a worker joins with", func(c *bootstrapv1.KubeadmConfig) error {
 		if !ptr.Deref(c.Status.Initialization.DataSecretCreated, false) {
 			return fmt.Errorf("there is none: %v", whatIsWrong(c.Status.Conditions))
 		}
@@ -84,11 +81,9 @@ func externalControlPlane(h *hub) {
 // deleteCluster deletes a Cluster, and waits until Cluster API has.
 func (h *hub) deleteCluster(cluster *capiv1.Cluster) {
 	h.t.Helper()
-	if err := h.api.Delete(h.t.Context(), cluster); err != nil {
-		h.t.Fatal(err)
-	}
-	kubetest.Eventually(h.t, patience, nameOf(cluster)+" to be gone", func(ctx context.Context) error {
-		if err := h.api.Get(ctx, client.ObjectKeyFromObject(cluster), cluster); err != nil {
+	h.Delete(h.t, cluster)
+	poll.Eventually(h.t, patience, kubetest.Describe(cluster)+" to be gone", func(ctx context.Context) error {
+		if err := h.API.Get(ctx, client.ObjectKeyFromObject(cluster), cluster); err != nil {
 			return client.IgnoreNotFound(err)
 		}
 		return fmt.Errorf("it is there: %v", whatIsWrong(cluster.Status.Conditions))

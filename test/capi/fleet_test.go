@@ -15,6 +15,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -42,9 +43,9 @@ func BenchmarkClusters(b *testing.B) {
 	for b.Loop() {
 		began := time.Now()
 		for i := range fleet {
-			h.create(fleetCluster(namespace, fmt.Sprintf("c-%03d", i))...)
+			h.Ensure(h.t, fleetCluster(namespace, fmt.Sprintf("c-%03d", i))...)
 		}
-		kubetest.Eventually(b, 5*time.Minute, "the endpoints of all Clusters", func(context.Context) error { return s.has(fleet) })
+		poll.Eventually(b, 5*time.Minute, "the endpoints of all Clusters", func(context.Context) error { return s.has(fleet) })
 		delays := s.delays()
 		b.ReportMetric(0, "ns/op") // which says nothing: it is left out
 		b.ReportMetric(delays[len(delays)/2].Seconds(), "s/p50")
@@ -76,18 +77,14 @@ func fleetCluster(namespace, name string) []client.Object {
 func (h *hub) provisioned(namespace string) {
 	h.t.Helper()
 	all := &capiv1.ClusterList{}
-	if err := h.api.List(h.t.Context(), all, client.InNamespace(namespace)); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, h.API.List(h.t.Context(), all, client.InNamespace(namespace)))
 	for _, c := range all.Items {
 		patch := client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"annotations":{"`+capiv1.PausedAnnotation+`":null}}}`))
-		if err := h.api.Patch(h.t.Context(), infra("DevCluster", namespace, c.Name), patch); err != nil {
-			h.t.Fatal(err)
-		}
+		kubetest.Must(h.t, h.API.Patch(h.t.Context(), infra("DevCluster", namespace, c.Name), patch))
 	}
 	for _, c := range all.Items {
 		endpoint := c.Spec.ControlPlaneEndpoint
-		wait(h.t, h.api, &c, soon, "infrastructure, and the endpoint as before", func(c *capiv1.Cluster) error {
+		kubetest.WaitSlow(h.t, h.API, &c, soon, "infrastructure, and the endpoint as before", func(c *capiv1.Cluster) error {
 			if c.Spec.ControlPlaneEndpoint != endpoint {
 				return fmt.Errorf("its endpoint is %s", c.Spec.ControlPlaneEndpoint)
 			}
@@ -107,10 +104,8 @@ type seen struct {
 func (h *hub) watch(namespace string) *seen {
 	h.t.Helper()
 	s := &seen{served: map[string]time.Time{}, published: map[string]time.Time{}}
-	objects, err := cache.New(h.RESTConfig(), cache.Options{Scheme: h.scheme, DefaultNamespaces: map[string]cache.Config{namespace: {}}})
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	objects, err := cache.New(h.RESTConfig(), cache.Options{Scheme: h.API.Scheme(), DefaultNamespaces: map[string]cache.Config{namespace: {}}})
+	kubetest.Must(h.t, err)
 	ctx, cancel := context.WithCancel(h.t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- objects.Start(ctx) }()
@@ -125,9 +120,7 @@ func (h *hub) watch(namespace string) *seen {
 		if err == nil {
 			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{AddFunc: s.see, UpdateFunc: func(_, o any) { s.see(o) }})
 		}
-		if err != nil {
-			h.t.Fatal(err)
-		}
+		kubetest.Must(h.t, err)
 	}
 	return s
 }
@@ -189,15 +182,11 @@ func (s *seen) last() (last time.Time) {
 func resident(t testing.TB, pid int) float64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for line := range bytes.Lines(status) {
 		if rest, found := bytes.CutPrefix(line, []byte("VmRSS:")); found {
 			kB, err := strconv.ParseFloat(string(bytes.Fields(rest)[0]), 64)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, err)
 			return kB / 1000
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // A front must fail in the ways in which an API server fails, or what is judged on it says nothing.
@@ -77,7 +77,7 @@ func TestFrontFails(t *testing.T) {
 
 	open := func(n int) {
 		t.Helper()
-		kubetest.Eventually(t, soon, fmt.Sprintf("%d open connections", n), func(context.Context) error {
+		poll.Eventually(t, soon, fmt.Sprintf("%d open connections", n), func(context.Context) error {
 			if has := len(f.open()); has != n {
 				return fmt.Errorf("there are %d", has)
 			}

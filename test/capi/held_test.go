@@ -11,13 +11,14 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // has waits until the load balancer has that many members, all active and held by its hook, if by any, and sends to none besides.
 func (c *cluster) has(n int) {
 	c.t.Helper()
-	wait(c.t, c.hub.api, c.loadBalancer, soon, fmt.Sprintf("%d members", n), func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, soon, fmt.Sprintf("%d members", n), func(l *clusterv1.LoadBalancer) error {
 		var names []string
 		for _, m := range c.machines() {
 			names = append(names, m.Name)
@@ -40,7 +41,7 @@ func (c *cluster) has(n int) {
 // drained is an error while a member takes new connections.
 func (c *cluster) drained(ctx context.Context, machine string) error {
 	list := &v1alpha1.TargetGroupList{}
-	if err := c.hub.api.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
+	if err := c.hub.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
 		return err
 	}
 	for _, g := range list.Items {
@@ -56,7 +57,7 @@ func (c *cluster) drained(ctx context.Context, machine string) error {
 // targets are those of all TargetGroups, by name.
 func (c *cluster) targets(ctx context.Context) ([]string, error) {
 	list := &v1alpha1.TargetGroupList{}
-	if err := c.hub.api.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
+	if err := c.hub.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
 		return nil, err
 	}
 	var names []string
@@ -73,11 +74,9 @@ func (c *cluster) targets(ctx context.Context) ([]string, error) {
 func (c *cluster) deleteLoadBalancer() {
 	c.t.Helper()
 	l := c.loadBalancer
-	if err := c.hub.api.Delete(c.t.Context(), l); err != nil {
-		c.t.Fatal(err)
-	}
-	kubetest.Eventually(c.t, soon, nameOf(l)+" to be gone, with its TargetGroups", func(ctx context.Context) error {
-		if err := c.hub.api.Get(ctx, client.ObjectKeyFromObject(l), l); err == nil {
+	c.hub.Delete(c.t, l)
+	poll.Eventually(c.t, soon, kubetest.Describe(l)+" to be gone, with its TargetGroups", func(ctx context.Context) error {
+		if err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(l), l); err == nil {
 			return fmt.Errorf("it is there: %+v", l.Status)
 		} else if client.IgnoreNotFound(err) != nil {
 			return err
@@ -86,7 +85,7 @@ func (c *cluster) deleteLoadBalancer() {
 			return nil
 		}
 		groups := &v1alpha1.TargetGroupList{}
-		if err := c.hub.api.List(ctx, groups, client.InNamespace(c.namespace)); err != nil {
+		if err := c.hub.API.List(ctx, groups, client.InNamespace(c.namespace)); err != nil {
 			return err
 		}
 		if n := len(groups.Items); n > 0 {

@@ -16,6 +16,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
@@ -35,11 +36,9 @@ func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then cluste
 	patch := func(kind clusterv1.HookType, wait time.Duration, then clusterv1.OnMaxWait, drain time.Duration) {
 		c.t.Helper()
 		text := fmt.Sprintf(`{"spec":{"drainTimeout":%q,"machineHooks":{"type":%q,"maxWait":%q,"onMaxWait":%q}}}`, drain, kind, wait, then)
-		if err := c.hub.api.Patch(c.t.Context(), c.loadBalancer, client.RawPatch(types.MergePatchType, []byte(text))); err != nil {
-			c.t.Fatal(err)
-		}
+		kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), c.loadBalancer, client.RawPatch(types.MergePatchType, []byte(text))))
 		key := lifecycle.HookKey(kind, c.loadBalancer.Name)
-		kubetest.Eventually(c.t, soon, "hook "+key+" of each Machine", func(context.Context) error {
+		poll.Eventually(c.t, soon, "hook "+key+" of each Machine", func(context.Context) error {
 			for _, m := range c.machines() {
 				if _, has := m.Annotations[key]; !has {
 					return fmt.Errorf("Machine %s has %v", m.Name, m.Annotations)
@@ -55,7 +54,7 @@ func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then cluste
 // waits waits until Cluster API says that it waits with a Machine's deletion, for a reason, and for our hook.
 func (c *cluster) waits(m *capiv1.Machine, reason string) {
 	c.t.Helper()
-	wait(c.t, c.hub.api, m, soon, reason, func(m *capiv1.Machine) error {
+	kubetest.WaitSlow(c.t, c.hub.API, m, soon, reason, func(m *capiv1.Machine) error {
 		at := meta.FindStatusCondition(m.Status.Conditions, capiv1.MachineDeletingCondition)
 		if at == nil || at.Reason != reason {
 			return fmt.Errorf("it says %+v", at)
@@ -81,13 +80,9 @@ func (c *cluster) stuck(v *visitor, then clusterv1.OnMaxWait) (m *capiv1.Machine
 	c.t.Helper()
 	before = c.hooks(clusterv1.HookPreDrain, shortWait, then, watchesEnd)
 	proxy := c.hub.proxies["nftables"]
-	if err := proxy.Pause(); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, proxy.Pause())
 	resume = func() {
-		if err := proxy.Resume(); err != nil {
-			c.t.Fatal(err)
-		}
+		kubetest.Must(c.t, proxy.Resume())
 	}
 	c.t.Cleanup(resume)
 	return c.leaves(v), resume, before
@@ -96,7 +91,7 @@ func (c *cluster) stuck(v *visitor, then clusterv1.OnMaxWait) (m *capiv1.Machine
 // blocked: with Block a Machine is held for as long as a proxy hangs, and serves; it goes when the proxy is back.
 func blocked(c *cluster, v *visitor) {
 	m, resume, before := c.stuck(v, clusterv1.OnMaxWaitBlock)
-	kubetest.Eventually(c.t, soon, nameOf(m)+" to be held for longer than maxWait", func(ctx context.Context) error {
+	poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be held for longer than maxWait", func(ctx context.Context) error {
 		held, err := gauge(ctx, managerMetrics, "fairlead_held_machine_oldest_seconds")
 		if err == nil && held < 2*shortWait.Seconds() {
 			err = fmt.Errorf("it is held for %g s", held)
@@ -106,7 +101,7 @@ func blocked(c *cluster, v *visitor) {
 	answers := v.of(m.Name)
 	v.more(quiet)
 	if v.of(m.Name) == answers {
-		c.t.Errorf("%s answers nothing while it is held", nameOf(m))
+		c.t.Errorf("%s answers nothing while it is held", kubetest.Describe(m))
 	}
 	c.waits(m, capiv1.MachineDeletingWaitingForPreDrainHookReason)
 	resume()
@@ -134,12 +129,10 @@ func (c *cluster) left() {
 	leave := exec.CommandContext(c.t.Context(), c.hub.program, "manager", "leave", "--kubeconfig="+c.hub.Kubeconfig())
 	out, err := leave.CombinedOutput()
 	c.t.Logf("%s\n%s", leave, out)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, err)
 	for _, m := range c.machines() {
 		if lifecycle.HookedByAny(m.Annotations) {
-			c.t.Errorf("%s has %v", nameOf(&m), m.Annotations)
+			c.t.Errorf("%s has %v", kubetest.Describe(&m), m.Annotations)
 		}
 	}
 	c.delete()

@@ -15,8 +15,8 @@ import (
 	"fairlead.dev/fairlead/examples/fks-provider/api/infrastructure"
 	fksconfig "fairlead.dev/fairlead/examples/fks-provider/config"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -29,21 +29,19 @@ import (
 // Cluster of the examples' ClusterClass, which has no infrastructure.
 func managedControlPlanes(h *hub) {
 	const namespace = "managed"
-	if err := testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests))
 	kubetest.StartProcess(h.t, testkit.Command{Name: "fks-provider", Path: kubetest.Build(h.t, "examples/fks-provider"), Args: []string{
-		"--kubeconfig=" + h.account("fks-provider-system", "fks-provider"), "--addresses=127.81.0.0/24", "--file=" + filepath.Join(h.t.TempDir(), "fks.json"),
+		"--kubeconfig=" + h.KubeconfigFor(h.t, "fks-provider-system", "fks-provider"), "--addresses=127.81.0.0/24", "--file=" + filepath.Join(h.t.TempDir(), "fks.json"),
 	}})
-	h.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
+	h.Ensure(h.t, kubetest.Namespace(namespace))
 	names := []string{"entire", "subset", "endpoint", "of-a-class"}
-	h.create(fks("FKSControlPlane", namespace, "entire", map[string]any{"version": next}), managedCluster(namespace, "entire", ""))
-	h.create(
+	h.Ensure(h.t, fks("FKSControlPlane", namespace, "entire", map[string]any{"version": next}), managedCluster(namespace, "entire", ""))
+	h.Ensure(h.t,
 		fks("FKSControlPlane", namespace, "subset", map[string]any{"version": next}),
 		fks("FKSCluster", namespace, "subset", map[string]any{"bastion": map[string]any{}}),
 		managedCluster(namespace, "subset", "FKSCluster"),
 	)
-	h.create(
+	h.Ensure(h.t,
 		fks("FKSControlPlane", namespace, "endpoint", map[string]any{"version": next, "endpointFrom": "Cluster"}),
 		fks("FKSCluster", namespace, "endpoint", map[string]any{"endpoint": map[string]any{}}),
 		managedCluster(namespace, "endpoint", "FKSCluster"),
@@ -51,18 +49,18 @@ func managedControlPlanes(h *hub) {
 	for _, o := range documents(h, filepath.Join(root(h.t), "examples", "cluster-api", "unmanaged.yaml")) {
 		u := &unstructured.Unstructured{Object: o}
 		u.SetNamespace(namespace)
-		h.create(u)
+		h.Ensure(h.t, u)
 	}
 	for _, name := range names {
 		c := &capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
-		wait(h.t, h.api, c, patience, "available at its endpoint", func(c *capiv1.Cluster) error { return h.available(c) })
+		kubetest.WaitSlow(h.t, h.API, c, patience, "available at its endpoint", func(c *capiv1.Cluster) error { return h.available(c) })
 	}
 	for _, name := range names {
 		h.deleteCluster(&capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 	}
-	kubetest.Eventually(h.t, soon, "nothing to be left", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "nothing to be left", func(ctx context.Context) error {
 		left := &clusterv1.ClusterEndpointList{}
-		if err := h.api.List(ctx, left, client.InNamespace(namespace)); err != nil {
+		if err := h.API.List(ctx, left, client.InNamespace(namespace)); err != nil {
 			return err
 		}
 		if n := len(left.Items); n > 0 {
@@ -79,7 +77,7 @@ func (h *hub) available(c *capiv1.Cluster) error {
 		return fmt.Errorf("its initialization is %+v: %v", i, whatIsWrong(c.Status.Conditions))
 	}
 	all := &clusterv1.ClusterEndpointList{}
-	if err := h.api.List(h.t.Context(), all, client.InNamespace(c.Namespace), client.MatchingLabels{capiv1.ClusterNameLabel: c.Name}); err != nil {
+	if err := h.API.List(h.t.Context(), all, client.InNamespace(c.Namespace), client.MatchingLabels{capiv1.ClusterNameLabel: c.Name}); err != nil {
 		return err
 	}
 	e := c.Spec.ControlPlaneEndpoint

@@ -71,15 +71,15 @@ func (h *hub) writeMembers(ctx context.Context, namespace string, machines []cap
 	group := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{
 		Namespace: namespace, Name: clusterName + "-0", Labels: map[string]string{v1alpha1.LabelFor: clusterName},
 	}}
-	if err := h.api.Get(ctx, client.ObjectKeyFromObject(group), group); client.IgnoreNotFound(err) != nil {
+	if err := h.API.Get(ctx, client.ObjectKeyFromObject(group), group); client.IgnoreNotFound(err) != nil {
 		return err
 	} else if err != nil {
 		group.Spec.Targets = targets
-		return h.api.Create(ctx, group)
+		return h.API.Create(ctx, group)
 	}
 	if equality.Semantic.DeepEqual(group.Spec.Targets, targets) {
 		return nil
 	}
 	group.Spec.Targets = targets
-	return h.api.Update(ctx, group)
+	return h.API.Update(ctx, group)
 }

@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -26,16 +27,14 @@ import (
 // one Node is disabled for a while, and another one deleted.
 func nodes(h *hub) {
 	const namespace, role = "nodes", "example.com/role"
-	if err := rbac.InstallNodes(h.t.Context(), h.RESTConfig()); err != nil {
-		h.t.Fatal(err)
-	}
+	h.Install(h.t, rbac.InstallNodes)
 	h.operators(namespace, "127.79.70.0/24", dataPlanes[0])
-	h.create(&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "nodes-foo"}, Spec: foo.serve(h, "nodes-foo")})
+	h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "nodes-foo"}, Spec: foo.serve(h, "nodes-foo")})
 	at := map[string]netip.Addr{"node-a": netip.MustParseAddr("127.77.70.10"), "node-b": netip.MustParseAddr("127.77.70.11"), "node-c": netip.MustParseAddr("127.77.70.12")}
 	names := []string{}
 	for name, address := range at {
 		names = append(names, address.String())
-		h.create(&corev1.Node{
+		h.Ensure(h.t, &corev1.Node{
 			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{role: "edge"}},
 			Status:     corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address.String()}}},
 		})
@@ -47,18 +46,14 @@ func nodes(h *hub) {
 		l.Spec.TargetKind = &clusterv1.KindReference{Kind: "Node"}
 		l.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{role: "edge"}}
 		b := &balancer{LoadBalancer: l}
-		h.create(l)
+		h.Ensure(h.t, l)
 		b.at = h.served(l)
 		balancers, names = append(balancers, b), append(names, b.at.Addr().String())
 	}
 	cert, key, err := serving(nil, names...)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	roots, fronts := x509.NewCertPool(), map[string]*front{}
 	roots.AppendCertsFromPEM(cert)
 	behind := startAnswering(h.t)
@@ -90,9 +85,7 @@ func nodes(h *hub) {
 	disable := func(value string) {
 		h.t.Helper()
 		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, clusterv1.DisabledAnnotation, value)
-		if err := h.api.Patch(h.t.Context(), node, client.RawPatch(types.MergePatchType, patch)); err != nil {
-			h.t.Fatal(err)
-		}
+		kubetest.Must(h.t, h.API.Patch(h.t.Context(), node, client.RawPatch(types.MergePatchType, patch)))
 	}
 	disable(`"maintenance"`)
 	has("node-b", "node-c")
@@ -109,11 +102,9 @@ func nodes(h *hub) {
 	has("node-a", "node-b", "node-c")
 	more()
 
-	if err := h.api.Delete(h.t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-b"}}); err != nil {
-		h.t.Fatal(err)
-	}
+	h.Delete(h.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-b"}})
 	has("node-a", "node-c")
-	kubetest.Eventually(h.t, soon, "the Node that is gone to be no target", func(ctx context.Context) error { return h.noTarget(ctx, namespace, "node-b") })
+	poll.Eventually(h.t, soon, "the Node that is gone to be no target", func(ctx context.Context) error { return h.noTarget(ctx, namespace, "node-b") })
 	fronts["node-b"].crash()
 	more()
 	for _, b := range balancers {
@@ -122,11 +113,9 @@ func nodes(h *hub) {
 		if n := b.visitor.failed(); n > 0 {
 			h.t.Errorf("%d requests to %s were lost", n, b.Name)
 		}
-		if err := h.api.Delete(h.t.Context(), b.LoadBalancer); err != nil {
-			h.t.Fatal(err)
-		}
+		h.Delete(h.t, b.LoadBalancer)
 	}
-	wait(h.t, h.api, node, soon, "to have nothing of load balancers any more", func(n *corev1.Node) error {
+	kubetest.WaitSlow(h.t, h.API, node, soon, "to have nothing of load balancers any more", func(n *corev1.Node) error {
 		if a := n.Annotations[lifecycle.StatusAnnotation]; a != "" {
 			return fmt.Errorf("it says %s", a)
 		}
@@ -137,7 +126,7 @@ func nodes(h *hub) {
 // sendsTo waits until a load balancer's active targets are those.
 func (h *hub) sendsTo(l *clusterv1.LoadBalancer, active []string) {
 	h.t.Helper()
-	wait(h.t, h.api, l, soon, "to send to "+strings.Join(active, ", "), func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(h.t, h.API, l, soon, "to send to "+strings.Join(active, ", "), func(l *clusterv1.LoadBalancer) error {
 		has := slices.Sorted(slices.Values(l.Status.ActiveTargets))
 		if !slices.Equal(has, active) {
 			return fmt.Errorf("its active targets are %v: %+v", has, l.Status.Targets)
@@ -149,7 +138,7 @@ func (h *hub) sendsTo(l *clusterv1.LoadBalancer, active []string) {
 // says waits until a Node's annotation has its state for a load balancer.
 func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State) {
 	h.t.Helper()
-	wait(h.t, h.api, n, soon, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
+	kubetest.WaitSlow(h.t, h.API, n, soon, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
 		if a := n.Annotations[lifecycle.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
 			return fmt.Errorf("it says %q", a)
 		}
@@ -160,7 +149,7 @@ func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State)
 // noTarget is an error while a TargetGroup of a namespace has a target of that name.
 func (h *hub) noTarget(ctx context.Context, namespace, name string) error {
 	list := &v1alpha1.TargetGroupList{}
-	if err := h.api.List(ctx, list, client.InNamespace(namespace)); err != nil {
+	if err := h.API.List(ctx, list, client.InNamespace(namespace)); err != nil {
 		return err
 	}
 	for _, g := range list.Items {

@@ -27,7 +27,7 @@ var foo = dataPlane{name: "foo", serve: func(h *hub, class string) v1alpha1.Load
 	t.SetGroupVersionKind(api.GroupVersion.WithKind("FooLoadBalancerTemplate"))
 	t.SetNamespace(v1alpha1.SystemNamespace)
 	t.SetName(class)
-	h.create(t)
+	h.Ensure(h.t, t)
 	return v1alpha1.LoadBalancerClassSpec{InfrastructureTemplate: &clusterv1.ObjectReference{
 		APIGroup: api.GroupVersion.Group, Kind: t.GetKind(), Name: class,
 	}}
@@ -47,11 +47,9 @@ func startFooCloud(t testing.TB) {
 // startFooProvider installs foo-provider, and starts it with its rights.
 func (h *hub) startFooProvider() {
 	h.t.Helper()
-	if err := testkit.Create(h.t.Context(), h.RESTConfig(), fooconfig.Manifests); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fooconfig.Manifests))
 	kubetest.StartProcess(h.t, testkit.Command{Name: "foo-provider", Path: kubetest.Build(h.t, "examples/foo-provider"), Args: []string{
-		"--kubeconfig=" + h.account("foo-provider-system", "foo-provider"), "--webhook=http://" + fooCloud,
+		"--kubeconfig=" + h.KubeconfigFor(h.t, "foo-provider-system", "foo-provider"), "--webhook=http://" + fooCloud,
 	}})
 }
 
@@ -71,13 +69,11 @@ const machinesOfServices = "198.18.%d.0/24"
 func (h *hub) startKubeProxy() {
 	h.t.Helper()
 	const node = "host"
-	h.create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
+	h.Ensure(h.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
 		{Type: corev1.NodeInternalIP, Address: netip.MustParsePrefix(lan).Addr().String()},
 	}}})
 	p, err := h.StartKubeProxy(h.t.Context(), testkit.KubeProxy{Node: node})
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	h.t.Cleanup(func() {
 		if err := p.Kill(); err != nil {
 			h.t.Error(err)

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -46,9 +47,7 @@ func (h *hub) startProviders() {
 	if err == nil {
 		err = errors.Join(os.WriteFile(filepath.Join(certs, "tls.crt"), cert, 0o600), os.WriteFile(filepath.Join(certs, "tls.key"), key, 0o600))
 	}
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	running := map[string]*testkit.Process{}
 	for _, p := range providers {
 		running[p.name] = kubetest.StartProcess(h.t, testkit.Command{
@@ -63,7 +62,7 @@ func (h *hub) startProviders() {
 		})
 	}
 	for _, p := range providers {
-		kubetest.Eventually(h.t, soon, p.name+" to be ready", func(ctx context.Context) error {
+		poll.Eventually(h.t, soon, p.name+" to be ready", func(ctx context.Context) error {
 			if !running[p.name].Running() {
 				h.t.Fatalf("%s has ended", p.name)
 			}
@@ -92,12 +91,12 @@ func (h *hub) installKinds(dir string) {
 					crd.SetLabels(map[string]string{"cluster.x-k8s.io/v1beta1": "v1beta1", "cluster.x-k8s.io/v1beta2": "v1beta2"})
 				}
 			}
-			h.create(crd)
+			h.Ensure(h.t, crd)
 		}
 	}
 	for _, kind := range kinds { // a program that finds one missing ends
-		kubetest.Eventually(h.t, soon, kind.String()+" to be served", func(context.Context) error {
-			_, err := h.api.RESTMapper().RESTMapping(kind, "v1beta2")
+		poll.Eventually(h.t, soon, kind.String()+" to be served", func(context.Context) error {
+			_, err := h.API.RESTMapper().RESTMapping(kind, "v1beta2")
 			return err
 		})
 	}
@@ -118,7 +117,7 @@ func (h *hub) installWebhooks(file string, p provider, ca []byte) {
 			for i := range c.Webhooks {
 				local(&c.Webhooks[i].ClientConfig)
 			}
-			h.create(c)
+			h.Ensure(h.t, c)
 		case "ValidatingWebhookConfiguration":
 			c := &admissionv1.ValidatingWebhookConfiguration{}
 			h.convert(o, c)
@@ -126,7 +125,7 @@ func (h *hub) installWebhooks(file string, p provider, ca []byte) {
 			for i := range c.Webhooks {
 				local(&c.Webhooks[i].ClientConfig)
 			}
-			h.create(c)
+			h.Ensure(h.t, c)
 		default:
 			h.t.Fatalf("%s has a %v", file, kind)
 		}
@@ -135,18 +134,14 @@ func (h *hub) installWebhooks(file string, p provider, ca []byte) {
 
 func (h *hub) convert(from map[string]any, to any) {
 	h.t.Helper()
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(from, to); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, runtime.DefaultUnstructuredConverter.FromUnstructured(from, to))
 }
 
 // documents are those of a file of YAML.
 func documents(h *hub, file string) []map[string]any {
 	h.t.Helper()
 	text, err := os.ReadFile(file)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, err)
 	all, err := parse(text)
 	if err != nil {
 		h.t.Fatalf("%s: %v", file, err)

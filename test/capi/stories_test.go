@@ -16,6 +16,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
 )
 
@@ -227,7 +228,7 @@ func (c *cluster) told(s story) lost {
 	for _, m := range c.machines() {
 		before[m.Name] = v.of(m.Name)
 	}
-	kubetest.Eventually(c.t, soon, "each Machine to answer", func(context.Context) error {
+	poll.Eventually(c.t, soon, "each Machine to answer", func(context.Context) error {
 		for name, answers := range before {
 			if v.of(name) == answers {
 				return fmt.Errorf("%s answers nothing", name)
@@ -272,32 +273,24 @@ func rolledOut(c *cluster, _ *visitor) {
 func (c *cluster) leaves(v *visitor) *capiv1.Machine {
 	c.t.Helper()
 	m := c.machine(v.watchedMember())
-	if err := c.hub.api.Delete(c.t.Context(), m); err != nil {
-		c.t.Fatal(err)
-	}
+	c.hub.Delete(c.t, m)
 	if c.members == held {
-		kubetest.Eventually(c.t, soon, nameOf(m)+" to be drained", func(ctx context.Context) error { return c.drained(ctx, m.Name) })
+		poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.drained(ctx, m.Name) })
 	}
 	return m
 }
 
 func managerKilled(c *cluster, v *visitor) {
 	m := c.leaves(v)
-	if err := c.hub.manager.Kill(); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.manager.Kill())
 	c.replaced(m, 3)
 }
 
 func hubRestarted(c *cluster, v *visitor) {
 	m := c.leaves(v)
-	if err := c.hub.StopAPIServer(c.t.Context()); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.StopAPIServer(c.t.Context()))
 	v.more(3 * quiet / 2)
-	if err := c.hub.StartAPIServer(c.t.Context()); err != nil {
-		c.t.Fatal(err)
-	}
+	kubetest.Must(c.t, c.hub.StartAPIServer(c.t.Context()))
 	c.replaced(m, 3)
 }
 
@@ -305,7 +298,7 @@ func hubRestarted(c *cluster, v *visitor) {
 func (c *cluster) noticed(v *visitor, machine string) {
 	c.t.Helper()
 	if c.members != written {
-		wait(c.t, c.hub.api, c.loadBalancer, soon, machine+" to be unhealthy", func(l *clusterv1.LoadBalancer) error {
+		kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, soon, machine+" to be unhealthy", func(l *clusterv1.LoadBalancer) error {
 			for _, t := range l.Status.Targets {
 				if t.Name == machine && t.State == string(lifecycle.Unhealthy) {
 					return nil
@@ -321,34 +314,30 @@ func (c *cluster) noticed(v *visitor, machine string) {
 
 func remediated(c *cluster, v *visitor) {
 	check := c.healthCheck()
-	c.hub.create(check)
+	c.hub.Ensure(c.hub.t, check)
 	m := c.machine(v.watchedMember())
 	c.front(m.Name).crash()
 	c.noticed(v, m.Name)
 	c.patch(m, `{"metadata":{"annotations":{"`+capiv1.RemediateMachineAnnotation+`":""}}}`)
 	c.replaced(m, 3)
-	if err := c.hub.api.Delete(c.t.Context(), check); err != nil {
-		c.t.Fatal(err)
-	}
+	c.hub.Delete(c.t, check)
 }
 
 // remediatedWell has somebody ask for the remediation of a Machine whose API server is well. Where Machines are held it waits for the watch that
 // is held with it, as any other does.
 func remediatedWell(c *cluster, v *visitor) {
 	check := c.healthCheck()
-	c.hub.create(check)
+	c.hub.Ensure(c.hub.t, check)
 	m := c.machine(v.watchedMember())
 	c.patch(m, `{"metadata":{"annotations":{"`+capiv1.RemediateMachineAnnotation+`":""}}}`)
 	if c.members == held {
-		kubetest.Eventually(c.t, soon, nameOf(m)+" to be drained", func(ctx context.Context) error { return c.drained(ctx, m.Name) })
+		poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.drained(ctx, m.Name) })
 		if has := c.machine(m.Name); !lifecycle.Hooked(has.Annotations, c.loadBalancer.Name) {
 			c.t.Errorf("Machine %s isn't held: %v, %v", m.Name, has.Annotations, whatIsWrong(has.Status.Conditions))
 		}
 	}
 	c.replaced(m, 3)
-	if err := c.hub.api.Delete(c.t.Context(), check); err != nil {
-		c.t.Fatal(err)
-	}
+	c.hub.Delete(c.t, check)
 }
 
 func restarted(c *cluster, v *visitor) {

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 const (
@@ -215,7 +215,7 @@ func (v *visitor) failed() int { return v.lost().failed }
 func (v *visitor) more(requests int) {
 	v.t.Helper()
 	until := v.lost().sent + requests
-	kubetest.Eventually(v.t, time.Duration(requests)**visitEvery+soon, fmt.Sprintf("%d more visits", requests), func(context.Context) error {
+	poll.Eventually(v.t, time.Duration(requests)**visitEvery+soon, fmt.Sprintf("%d more visits", requests), func(context.Context) error {
 		if sent := v.lost().sent; sent < until {
 			return fmt.Errorf("there were %d", sent-until+requests)
 		}
@@ -227,7 +227,7 @@ func (v *visitor) more(requests int) {
 func (v *visitor) watchedMember() string {
 	v.t.Helper()
 	with := ""
-	kubetest.Eventually(v.t, soon, "a watch", func(context.Context) error {
+	poll.Eventually(v.t, soon, "a watch", func(context.Context) error {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		for member, n := range v.watched {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/cluster"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -135,12 +136,7 @@ func (e env) restart(namespace, workload string) {
 
 func (e env) eventually(what string, check func() error) {
 	e.t.Helper()
-	deadline, tick := time.Now().Add(timeout), time.Tick(500*time.Millisecond)
-	for err := check(); err != nil; err = check() {
-		if (<-tick).After(deadline) {
-			e.t.Fatalf("timed out waiting until %s: %v", what, err)
-		}
-	}
+	poll.Every(e.t, 500*time.Millisecond, timeout, what, func(context.Context) error { return check() })
 }
 
 // expose creates a Service for the Deployment "web" on TCP and UDP port 20001, with further fields

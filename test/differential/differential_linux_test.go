@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -24,7 +25,7 @@ func (s *site) judge(ctx context.Context, q question, within time.Duration) erro
 	if q.six {
 		to = at(address6(node(q.node)), q.port)
 	}
-	return testkit.Poll(ctx, 20*time.Millisecond, fmt.Sprintf("node-%d port %d", q.node, q.port), func(ctx context.Context) error {
+	return poll.Until(ctx, 20*time.Millisecond, fmt.Sprintf("node-%d port %d", q.node, q.port), func(ctx context.Context) error {
 		seen := make([]string, len(s.worlds))
 		done := make(chan struct{})
 		for i, w := range s.worlds {
@@ -77,10 +78,10 @@ func (s *site) playNode(t *testing.T, proxy *testkit.Process) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-2"}}
 	change := func(do func()) {
 		t.Helper()
-		err := s.api.Get(t.Context(), client.ObjectKeyFromObject(node), node)
+		err := s.API.Get(t.Context(), client.ObjectKeyFromObject(node), node)
 		before := client.MergeFrom(node.DeepCopy())
 		do()
-		if err = errors.Join(err, s.api.Patch(t.Context(), node, before)); err != nil {
+		if err = errors.Join(err, s.API.Patch(t.Context(), node, before)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,7 +95,7 @@ func (s *site) playNode(t *testing.T, proxy *testkit.Process) {
 	change(func() { node.Spec.Taints, node.Spec.Unschedulable = nil, false })
 	ask(healthAt(2, healthz, "200 "))
 	change(func() { node.Finalizers = append(node.Finalizers, "example.com/keeps") })
-	if err := s.api.Delete(t.Context(), node); err != nil {
+	if err := s.API.Delete(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
 	ask(healthAt(2, healthz, "503 "), tcpAt(2, 30200, "a1 b1"))

@@ -217,14 +217,14 @@ func moves(ctx context.Context, w *world, to netip.AddrPort) string {
 func (s *site) play(t *testing.T, e example) {
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", GenerateName: "example-"}, Spec: e.spec}
 	service.Spec.Type = corev1.ServiceTypeLoadBalancer
-	if err := s.api.Create(t.Context(), service); err != nil {
+	if err := s.API.Create(t.Context(), service); err != nil {
 		t.Fatal(err)
 	}
 	for i, step := range e.steps {
 		if step.change != nil {
 			before := client.MergeFrom(service.DeepCopy())
 			step.change(&service.Spec)
-			if err := s.api.Patch(t.Context(), service, before); err != nil {
+			if err := s.API.Patch(t.Context(), service, before); err != nil {
 				t.Fatal(err)
 			}
 		}

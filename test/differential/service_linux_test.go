@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	corev1 "k8s.io/api/core/v1"
@@ -94,13 +94,13 @@ func TestClassServiceBetweenRealKubeProxies(t *testing.T) {
 	s.undisturbed("a node that leaves", s.remove)
 
 	for _, f := range s.all {
-		if err := s.tenant.api.Delete(t.Context(), f.Service); err != nil {
+		if err := s.tenant.API.Delete(t.Context(), f.Service); err != nil {
 			t.Fatal(err)
 		}
 	}
-	kubetest.Eventually(t, soon, "the hub's Services to go", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the hub's Services to go", func(ctx context.Context) error {
 		list := &corev1.ServiceList{}
-		err := s.hub.api.List(ctx, list, client.InNamespace(tenantName))
+		err := s.hub.API.List(ctx, list, client.InNamespace(tenantName))
 		if err == nil && len(list.Items) > 0 {
 			err = fmt.Errorf("%s is there", list.Items[0].Name)
 		}
@@ -148,9 +148,9 @@ func (s *services) publish(name, class string, in []netip.Prefix, clients ...*ne
 	for _, p := range in {
 		f.Spec.IPFamilies = append(f.Spec.IPFamilies, corev1.IPFamily(familyOf(p)))
 	}
-	s.tenant.create(f.Service)
+	s.tenant.Ensure(s.tenant.t, f.Service)
 	for _, slice := range f.pods(1, 2) {
-		s.tenant.create(slice)
+		s.tenant.Ensure(s.tenant.t, slice)
 	}
 	s.all = append(s.all, f)
 }
@@ -166,8 +166,8 @@ func familyOf(p netip.Prefix) discoveryv1.AddressType {
 func (s *services) await() {
 	s.t.Helper()
 	for _, f := range s.all {
-		kubetest.Eventually(s.t, soon, "the addresses of "+f.Name, func(ctx context.Context) error {
-			if err := s.tenant.api.Get(ctx, client.ObjectKeyFromObject(f.Service), f.Service); err != nil {
+		poll.Eventually(s.t, soon, "the addresses of "+f.Name, func(ctx context.Context) error {
+			if err := s.tenant.API.Get(ctx, client.ObjectKeyFromObject(f.Service), f.Service); err != nil {
 				return err
 			}
 			ingress := f.Status.LoadBalancer.Ingress
@@ -214,9 +214,9 @@ func (s *services) endpoints(want ...string) {
 	for _, f := range s.all {
 		families += len(f.in)
 	}
-	kubetest.Eventually(s.t, soon, "the hub's endpoints", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "the hub's endpoints", func(ctx context.Context) error {
 		list := &discoveryv1.EndpointSliceList{}
-		if err := s.hub.api.List(ctx, list, client.InNamespace(tenantName)); err != nil {
+		if err := s.hub.API.List(ctx, list, client.InNamespace(tenantName)); err != nil {
 			return err
 		}
 		got := map[string][]string{}
@@ -271,7 +271,7 @@ func (s *services) ask(what string, want ...string) {
 // at waits until these answer at one address.
 func (s *services) at(what string, from *world, to netip.AddrPort, want []string) {
 	s.t.Helper()
-	kubetest.Eventually(s.t, soon, what, func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, what, func(ctx context.Context) error {
 		got := []string{}
 		for range 2 * asks {
 			who := from.get(ctx, to, func(a testkit.Answer) string {
@@ -336,7 +336,7 @@ func (s *services) cut(n *network, node string) {
 		from = time.Now().Add(-traffic.Timeout) // what is under way then fails too
 		n.fabric.Down(node)
 		n.whole()
-		kubetest.Eventually(s.t, soon, "a request to each address to fail", func(context.Context) error {
+		poll.Eventually(s.t, soon, "a request to each address to fail", func(context.Context) error {
 			for _, c := range g.Counts() {
 				if c.Failed == 0 {
 					return fmt.Errorf("none of %s did", c.Service)
@@ -361,15 +361,15 @@ func (s *services) addPort() {
 	s.t.Helper()
 	const more = 81
 	for _, f := range s.all {
-		kubetest.Eventually(s.t, soon, "changing "+f.Name, func(ctx context.Context) error {
-			if err := s.tenant.api.Get(ctx, client.ObjectKeyFromObject(f.Service), f.Service); err != nil {
+		poll.Eventually(s.t, soon, "changing "+f.Name, func(ctx context.Context) error {
+			if err := s.tenant.API.Get(ctx, client.ObjectKeyFromObject(f.Service), f.Service); err != nil {
 				return err
 			}
 			f.Spec.Ports = append(f.Spec.Ports, corev1.ServicePort{Name: "more", Port: more, TargetPort: intstr.FromInt32(httpPort), Protocol: corev1.ProtocolTCP})
-			return s.tenant.api.Update(ctx, f.Service)
+			return s.tenant.API.Update(ctx, f.Service)
 		})
 		for _, slice := range f.pods(1, 2) {
-			if err := s.tenant.api.Update(s.t.Context(), slice); err != nil {
+			if err := s.tenant.API.Update(s.t.Context(), slice); err != nil {
 				s.t.Fatal(err)
 			}
 		}
@@ -387,23 +387,23 @@ func (s *services) remove() {
 	s.t.Helper()
 	s.change("node-2", func(n *corev1.Node) error {
 		n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: "ToBeDeletedByClusterAutoscaler", Effect: corev1.TaintEffectNoSchedule})
-		return s.tenant.api.Update(s.t.Context(), n)
+		return s.tenant.API.Update(s.t.Context(), n)
 	})
 	s.endpoints("node-1 ready serving", "node-2 serving terminating")
 	s.ask("the node that stays is used", "web-1 by node-1", "web-2 by node-1")
 	for _, f := range s.all {
 		for _, slice := range f.pods(1) {
-			if err := s.tenant.api.Update(s.t.Context(), slice); err != nil {
+			if err := s.tenant.API.Update(s.t.Context(), slice); err != nil {
 				s.t.Fatal(err)
 			}
 		}
 	}
 	s.ask("the Pod that stays answers", "web-1 by node-1")
-	if err := s.tenant.api.Delete(s.t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-2"}}); err != nil {
+	if err := s.tenant.API.Delete(s.t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-2"}}); err != nil {
 		s.t.Fatal(err)
 	}
 	s.endpoints("node-1 ready serving")
-	kubetest.Eventually(s.t, soon, "kube-proxy of node-2 to end with its Node", func(context.Context) error {
+	poll.Eventually(s.t, soon, "kube-proxy of node-2 to end with its Node", func(context.Context) error {
 		if s.leaves.Running() {
 			return errors.New("it runs")
 		}
@@ -416,16 +416,16 @@ func (s *services) setReady(name string, status corev1.ConditionStatus) {
 	s.t.Helper()
 	s.change(name, func(n *corev1.Node) error {
 		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}
-		return s.tenant.api.Status().Update(s.t.Context(), n)
+		return s.tenant.API.Status().Update(s.t.Context(), n)
 	})
 }
 
 // change reads and writes a Node until nobody wrote in between.
 func (s *services) change(name string, write func(*corev1.Node) error) {
 	s.t.Helper()
-	kubetest.Eventually(s.t, soon, "changing "+name, func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "changing "+name, func(ctx context.Context) error {
 		n := &corev1.Node{}
-		if err := s.tenant.api.Get(ctx, client.ObjectKey{Name: name}, n); err != nil {
+		if err := s.tenant.API.Get(ctx, client.ObjectKey{Name: name}, n); err != nil {
 			return err
 		}
 		return write(n)

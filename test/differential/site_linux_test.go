@@ -15,12 +15,12 @@ import (
 
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
@@ -45,8 +45,7 @@ var zones = []string{"east", "west"}
 // site is one cluster whose Services the worlds serve.
 type site struct {
 	t testing.TB
-	*testkit.ControlPlane
-	api    client.Client
+	*kubetest.Cluster
 	worlds []*world
 	ips    map[string][]netip.Addr // of Pods
 	hollow *netns.Namespace
@@ -63,14 +62,10 @@ func startSite(t testing.TB, n *network, swapped bool) *site {
 	c.Address("eth0", address(clientHost)+"/24", address6(clientHost)+"/64")
 	n.whole()
 	s.worlds = []*world{{name: "hollow", client: c}}
-	s.ControlPlane = kubetest.Start(t, testkit.Options{
+	s.Cluster = kubetest.StartCluster(t, testkit.Options{
 		Name: "one", DualStack: true, NodesHost: s.hollow, ControllerFlags: []string{"--node-monitor-grace-period=1h"},
 	})
 	n.reaches(s.hollow, s.ControlPlane)
-	var err error
-	if s.api, err = client.New(s.RESTConfig(), client.Options{Scheme: scheme.Scheme}); err != nil {
-		t.Fatal(err)
-	}
 	specs := []testkit.NodeSpec{}
 	for i, zone := range zones {
 		at := node(i + 1)
@@ -97,14 +92,12 @@ func (s *site) startPods() {
 			{Name: "http", ContainerPort: httpPort}, {Name: "named", ContainerPort: int32(namedPort(pods[name]))},
 			{Name: "dns", ContainerPort: dnsPort, Protocol: corev1.ProtocolUDP},
 		}}}
-		if err := s.api.Create(s.t.Context(), p); err != nil {
-			s.t.Fatal(err)
-		}
+		s.Create(s.t, p)
 	}
 	for name := range pods {
-		kubetest.Eventually(s.t, soon, "Pod "+name, func(ctx context.Context) error {
+		poll.Eventually(s.t, soon, "Pod "+name, func(ctx context.Context) error {
 			p := &corev1.Pod{}
-			if err := s.api.Get(ctx, client.ObjectKey{Namespace: "default", Name: name}, p); err != nil {
+			if err := s.API.Get(ctx, client.ObjectKey{Namespace: "default", Name: name}, p); err != nil {
 				return err
 			}
 			if len(p.Status.PodIPs) != 2 {
@@ -145,9 +138,7 @@ func (s *site) serveForReal(n *network) []*testkit.Process {
 func startKubeProxy(t testing.TB, c *testkit.ControlPlane, k testkit.KubeProxy) *testkit.Process {
 	t.Helper()
 	p, err := c.StartKubeProxy(t.Context(), k)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("end of the log of %s:\n%s", p.Name(), p.LogTail())
@@ -188,9 +179,9 @@ func (s *site) slice(service *corev1.Service, family int, endpoints []string) *d
 // apply creates an object, or changes it to be as it is.
 func (s *site) apply(o client.Object) error {
 	o.SetResourceVersion("")
-	err := s.api.Create(s.t.Context(), o)
+	err := s.API.Create(s.t.Context(), o)
 	if client.IgnoreAlreadyExists(err) != nil || err == nil {
 		return err
 	}
-	return s.api.Update(s.t.Context(), o)
+	return s.API.Update(s.t.Context(), o)
 }

@@ -14,7 +14,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/demo"
 	"fairlead.dev/fairlead/test/framework/kubetest"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // page records the demo's output.
@@ -65,7 +65,7 @@ func TestKeys(t *testing.T) {
 	}()
 	await := func(what string) {
 		t.Helper()
-		if err := testkit.Poll(ctx, 50*time.Millisecond, what, func(context.Context) error { return out.has(what) }); err != nil {
+		if err := poll.Until(ctx, 50*time.Millisecond, what, func(context.Context) error { return out.has(what) }); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -90,7 +90,7 @@ func TestInstall(t *testing.T) {
 	}
 	was := client.MergeFrom(web.DeepCopy())
 	web.Spec.Ports = append(web.Spec.Ports, corev1.ServicePort{Name: "admin", Port: 9090})
-	if err := tenant.api.Patch(t.Context(), web, was); err != nil {
+	if err := tenant.API.Patch(t.Context(), web, was); err != nil {
 		t.Fatal(err)
 	}
 	tenant.served(t, "web", 9090)
@@ -135,9 +135,9 @@ func service(name string) string {
 // hasPods checks that a Deployment's Pods were let in; there is no host for them to run on.
 func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
 	t.Helper()
-	kubetest.Eventually(t, soon, key.String()+" to have its Pods", func(ctx context.Context) error {
+	poll.Eventually(t, soon, key.String()+" to have its Pods", func(ctx context.Context) error {
 		d := &appsv1.Deployment{}
-		if err := c.api.Get(ctx, key, d); err != nil {
+		if err := c.API.Get(ctx, key, d); err != nil {
 			return err
 		}
 		if d.Status.Replicas != 2 {
@@ -151,7 +151,7 @@ func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
 func (c *cluster) agentKubeconfig(t *testing.T) string {
 	t.Helper()
 	path := ""
-	kubetest.Eventually(t, soon, "the agent's identity in the hub", func(ctx context.Context) (err error) {
+	poll.Eventually(t, soon, "the agent's identity in the hub", func(ctx context.Context) (err error) {
 		path, err = c.ServiceAccountKubeconfig(ctx, tenantName, "fairlead-agent")
 		return err
 	})
@@ -176,8 +176,8 @@ func (c *cluster) served(t *testing.T, name string, port int32) *corev1.Service 
 func (c *cluster) serviceThat(t *testing.T, name string, is func(*corev1.Service) error) *corev1.Service {
 	t.Helper()
 	s := &corev1.Service{}
-	kubetest.Eventually(t, soon, "Service "+name, func(ctx context.Context) error {
-		if err := c.api.Get(ctx, types.NamespacedName{Namespace: "default", Name: name}, s); err != nil {
+	poll.Eventually(t, soon, "Service "+name, func(ctx context.Context) error {
+		if err := c.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: name}, s); err != nil {
 			return err
 		}
 		return is(s)
@@ -189,7 +189,7 @@ func (c *cluster) serviceThat(t *testing.T, name string, is func(*corev1.Service
 func (c *cluster) reader(t *testing.T) string {
 	t.Helper()
 	kubeconfig := c.account(t, "monitoring", "prometheus")
-	if err := c.api.Create(t.Context(), &rbacv1.ClusterRoleBinding{
+	if err := c.API.Create(t.Context(), &rbacv1.ClusterRoleBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: "prometheus-fairlead"},
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "fairlead-metrics-reader"},
 		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: "monitoring", Name: "prometheus"}},

@@ -17,10 +17,10 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/client-go/tools/clientcmd"
 )
 
 // program is a container that runs here.
@@ -64,7 +64,7 @@ func (p *program) probe(t *testing.T) {
 		if get.Scheme == "" {
 			url = "http" + url
 		}
-		kubetest.Eventually(t, soon, p.name+" to be "+what, func(ctx context.Context) error {
+		poll.Eventually(t, soon, p.name+" to be "+what, func(ctx context.Context) error {
 			code, body, err := ask(ctx, url, "")
 			if err == nil && code != http.StatusOK {
 				err = fmt.Errorf("%s answers %d: %s", url, code, body)
@@ -122,9 +122,7 @@ func (p *program) metrics(t *testing.T, reader, stranger string) []byte {
 func (p *program) unhindered(t *testing.T) {
 	t.Helper()
 	said, err := os.ReadFile(p.log)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for line := range strings.Lines(string(said)) {
 		if strings.Contains(line, "forbidden") || strings.Contains(line, "cannot ") {
 			t.Errorf("%s lacks a right: %s", p.name, line)
@@ -154,9 +152,5 @@ func ask(ctx context.Context, url, token string) (code int, body []byte, err err
 // token is that of a kubeconfig.
 func token(t *testing.T, kubeconfig string) string {
 	t.Helper()
-	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cfg.BearerToken
+	return kubetest.Config(t, kubeconfig).BearerToken
 }

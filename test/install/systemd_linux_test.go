@@ -16,8 +16,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -83,7 +83,7 @@ func testUnit(t *testing.T, hub *cluster) {
 
 	// The next version takes over. The connection goes on in the old one, which ends with it.
 	second := host.start(t, u, "1.5")
-	kubetest.Eventually(t, soon, "the next version to be ready, and show that", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the next version to be ready, and show that", func(ctx context.Context) error {
 		if now := began(ctx, t, ns); now == 0 || now == since {
 			return fmt.Errorf("who shows metrics has begun at %v", now)
 		}
@@ -108,7 +108,7 @@ func testUnit(t *testing.T, hub *cluster) {
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	kubetest.Eventually(t, soon, "it to serve again", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "it to serve again", func(ctx context.Context) error {
 		c, err := ns.Dial(ctx, net.Dialer{}, "tcp", own+":80")
 		if err == nil {
 			err = c.Close()
@@ -177,8 +177,8 @@ func (c *cluster) programmed(t *testing.T, name string) {
 func (c *cluster) loadBalancerThat(t *testing.T, name string, is func(*clusterv1.LoadBalancer) error) {
 	t.Helper()
 	l := &clusterv1.LoadBalancer{}
-	kubetest.Eventually(t, soon, "LoadBalancer "+name, func(ctx context.Context) error {
-		if err := c.api.Get(ctx, client.ObjectKey{Namespace: "metal", Name: name}, l); err != nil {
+	poll.Eventually(t, soon, "LoadBalancer "+name, func(ctx context.Context) error {
+		if err := c.API.Get(ctx, client.ObjectKey{Namespace: "metal", Name: name}, l); err != nil {
 			return err
 		}
 		return is(l)

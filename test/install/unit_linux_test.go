@@ -67,13 +67,9 @@ const ofFairlead = 64217
 func newPlainHost(t *testing.T, name string, ns *netns.Namespace) *plainHost {
 	t.Helper()
 	h := &plainHost{Namespace: ns, name: name, root: t.TempDir(), user: ofFairlead}
-	if err := os.Chmod(h.root, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, os.Chmod(h.root, 0o755))
 	for _, dir := range []string{"proc", "sys", "tmp", "opt", "etc/fairlead", "usr/local/bin", "var/lib"} {
-		if err := os.MkdirAll(filepath.Join(h.root, dir), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, os.MkdirAll(filepath.Join(h.root, dir), 0o755))
 	}
 	h.file(t, "dev/null", nil, 0o644, 0) // for a mount
 	return h
@@ -86,9 +82,7 @@ func (h *plainHost) file(t *testing.T, path string, content []byte, mode os.File
 	for _, err := range []error{
 		os.MkdirAll(filepath.Dir(at), 0o755), os.WriteFile(at, content, mode), os.Chown(at, 0, group), os.Chmod(at, mode),
 	} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 	}
 }
 
@@ -98,9 +92,7 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 	t.Helper()
 	environment := map[string]string{}
 	file, err := os.ReadFile(filepath.Join(h.root, u["EnvironmentFile"]))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for line := range strings.Lines(string(file)) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		environment[key] = value
@@ -113,9 +105,7 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 	for _, err := range []error{
 		os.MkdirAll(state, 0o755), os.Chmod(state, os.FileMode(octal(t, u["StateDirectoryMode"]))), os.Chown(state, id, id),
 	} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 	}
 	return h.run(t, u, words...)
 }
@@ -158,9 +148,7 @@ func (h *plainHost) run(t *testing.T, u unit, words ...string) *testkit.Process 
 func octal(t *testing.T, mode string) int {
 	t.Helper()
 	n, err := strconv.ParseUint(mode, 8, 32)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return int(n)
 }
 

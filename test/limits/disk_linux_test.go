@@ -19,6 +19,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"golang.org/x/sys/unix"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -49,9 +51,7 @@ func fill(t *testing.T, dir string) (ballast string) {
 	t.Helper()
 	ballast = filepath.Join(dir, "ballast")
 	f, err := os.Create(ballast)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	defer f.Close()
 	for {
 		if _, err := f.Write(make([]byte, 4096)); errors.Is(err, syscall.ENOSPC) {
@@ -67,13 +67,13 @@ func fill(t *testing.T, dir string) (ballast string) {
 func TestFullDisk(t *testing.T) {
 	h := startHubWithManager(t)
 	dir, log := smallDisk(t), filepath.Join(t.TempDir(), "edge-1.log")
-	metrics := netip.AddrPortFrom(h.address(50), 9400)
-	c := h.proxyCommand("edge-1", h.proxyAccount("edge-1"), dir, "--metrics-address="+metrics.String())
+	metrics := netip.AddrPortFrom(h.Address(50), 9400)
+	c := h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), dir, "--metrics-address="+metrics.String())
 	c.Log = log
 	proxy := kept(t, c)
 	target := startTarget(t)
 	first := loadBalancer("shop", "first", target)
-	h.create(targets("shop", target), first)
+	h.Create(h.t, kubetest.NodeTargets("shop", target.Addr()), first)
 	at := h.served(first)
 	h.programmed(first)
 
@@ -82,7 +82,7 @@ func TestFullDisk(t *testing.T) {
 	more := func() {
 		t.Helper()
 		l := loadBalancer("shop", "more-"+strconv.Itoa(added), target)
-		h.create(l)
+		h.Create(h.t, l)
 		h.served(l)
 		added++
 	}
@@ -93,10 +93,8 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 	more()
-	if err := h.api.Delete(t.Context(), first); err != nil {
-		t.Fatal(err)
-	}
-	h.eventually("the first to be refused, and its address to be let go of", func(ctx context.Context) error {
+	h.Delete(t, first)
+	poll.Eventually(h.t, soon, "the first to be refused, and its address to be let go of", func(ctx context.Context) error {
 		if err := answers(ctx, at); !errors.Is(err, syscall.ECONNREFUSED) {
 			return fmt.Errorf("got %v", err)
 		}
@@ -104,13 +102,11 @@ func TestFullDisk(t *testing.T) {
 	})
 	// As often as it tries in that time, it must not say that it has let go.
 	for end := time.Now().Add(6 * time.Second); time.Now().Before(end); {
-		if err := h.releasing(t.Context(), at); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, h.releasing(t.Context(), at))
 	}
-	h.eventually("the Proxy to say why", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "the Proxy to say why", func(ctx context.Context) error {
 		px := &v1alpha1.Proxy{}
-		if err := h.api.Get(ctx, client.ObjectKey{Name: "edge-1"}, px); err != nil {
+		if err := h.API.Get(ctx, client.ObjectKey{Name: "edge-1"}, px); err != nil {
 			return err
 		}
 		c := meta.FindStatusCondition(px.Status.Conditions, v1alpha1.ConditionReady)
@@ -127,18 +123,14 @@ func TestFullDisk(t *testing.T) {
 	}
 
 	// A process that is killed meanwhile serves again: what the old file has, then what the hub says. It frees nothing either, and lives.
-	if err := proxy.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, proxy.Kill())
 	more()
 	if err := h.releasing(t.Context(), at); err != nil {
 		t.Error(err)
 	}
 
-	if err := os.Remove(ballast); err != nil {
-		t.Fatal(err)
-	}
-	h.eventually("the address to be free once there is room", func(ctx context.Context) error {
+	kubetest.Must(t, os.Remove(ballast))
+	poll.Eventually(h.t, soon, "the address to be free once there is room", func(ctx context.Context) error {
 		if err := h.releasing(ctx, at); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("it is there (%v)", err)
 		}
@@ -155,14 +147,14 @@ func startHubWithManager(t *testing.T) *hub {
 	h := startHub(t, testkit.Options{Name: "hub"})
 	h.basics(tenant("shop", nil))
 	h.manager(h.managerAccount())
-	h.account("shop", v1alpha1.AgentServiceAccount)
+	h.KubeconfigFor(h.t, "shop", v1alpha1.AgentServiceAccount)
 	return h
 }
 
 func (h *hub) programmed(l *clusterv1.LoadBalancer) {
 	h.t.Helper()
-	h.eventually(l.Name+" to be programmed", func(ctx context.Context) error {
-		if err := h.api.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
+	poll.Eventually(h.t, soon, l.Name+" to be programmed", func(ctx context.Context) error {
+		if err := h.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
 		for _, c := range l.Status.Conditions {
@@ -177,7 +169,7 @@ func (h *hub) programmed(l *clusterv1.LoadBalancer) {
 // releasing is an error unless the ledger has that address, as one that is to be let go of.
 func (h *hub) releasing(ctx context.Context, at netip.AddrPort) error {
 	a := &v1alpha1.Address{}
-	if err := h.api.Get(ctx, client.ObjectKey{Name: at.Addr().String()}, a); err != nil {
+	if err := h.API.Get(ctx, client.ObjectKey{Name: at.Addr().String()}, a); err != nil {
 		return err
 	}
 	if a.Spec.Phase != v1alpha1.AddressReleasing {
@@ -193,9 +185,7 @@ func said(t *testing.T, log string) int { t.Helper(); return count(t, log, cantF
 func count(t *testing.T, log, text string) int {
 	t.Helper()
 	b, err := os.ReadFile(log)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return strings.Count(string(b), text)
 }
 
@@ -203,20 +193,14 @@ func count(t *testing.T, log, text string) int {
 func metric(t *testing.T, at netip.AddrPort, name string) float64 {
 	t.Helper()
 	res, err := http.Get("http://" + at.String() + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for line := range strings.Lines(string(b)) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {
 			n, err := strconv.ParseFloat(strings.TrimSpace(value), 64)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kubetest.Must(t, err)
 			return n
 		}
 	}

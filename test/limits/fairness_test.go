@@ -49,12 +49,12 @@ func TestTenants(t *testing.T) {
 		ControllerFlags: []string{"--gc-discovery-period=1s"}})
 	h.counts()
 	h.basics(tenant("loud", &v1alpha1.TenantQuota{LoadBalancers: ptr.To[int32](20), Targets: ptr.To[int32](20)}), tenant("quiet", nil))
-	s := &shop{hub: h, manager: h.manager(h.managerAccount()), proxy: kubetest.StartProcess(t, h.proxyCommand("edge-1", h.proxyAccount("edge-1"), t.TempDir()))}
-	s.loud = h.account("loud", v1alpha1.AgentServiceAccount)
-	s.quiet = h.client(config(t, h.account("quiet", v1alpha1.AgentServiceAccount)))
+	s := &shop{hub: h, manager: h.manager(h.managerAccount()), proxy: kubetest.StartProcess(t, h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), t.TempDir()))}
+	s.loud = h.KubeconfigFor(h.t, "loud", v1alpha1.AgentServiceAccount)
+	s.quiet = kubetest.Client(h.t, h.ConfigFor(h.t, "quiet", v1alpha1.AgentServiceAccount))
 	target := startTarget(t)
 	s.web = loadBalancer("quiet", "web", target)
-	h.create(targets("quiet", target), targets("loud", target), s.web)
+	h.Create(h.t, kubetest.NodeTargets("quiet", target.Addr()), kubetest.NodeTargets("loud", target.Addr()), s.web)
 	h.served(s.web)
 
 	s.tooMany()
@@ -63,9 +63,7 @@ func TestTenants(t *testing.T) {
 	_, alone := s.measure()
 	s.beside("many writes", alone, 200, 150, s.smallWrite)
 	s.control()
-	if err := rbac.InstallHub(t.Context(), h.RESTConfig()); err != nil {
-		t.Fatal(err)
-	}
+	h.Install(t, rbac.InstallHub)
 	s.beside("huge objects", alone, 500, 30, s.hugeWrite) // each costs the API server much of a second
 }
 
@@ -110,9 +108,7 @@ func (s *shop) measure() (write, effect time.Duration) {
 	for range changes {
 		began := time.Now()
 		patch := fmt.Sprintf(`{"spec":{"ports":[{"name":"http","port":%d,"protocol":"TCP","targetPort":%d}]}}`, 20000+s.web.Generation, s.web.Spec.Ports[0].TargetPort)
-		if err := s.quiet.Patch(s.t.Context(), s.web, client.RawPatch(types.MergePatchType, []byte(patch))); err != nil {
-			s.t.Fatal(err)
-		}
+		kubetest.Must(s.t, s.quiet.Patch(s.t.Context(), s.web, client.RawPatch(types.MergePatchType, []byte(patch))))
 		writes = append(writes, time.Since(began))
 		s.served(s.web)
 		effects = append(effects, time.Since(began))
@@ -130,7 +126,7 @@ func (s *shop) flood(clients int, patch func(n int) (client.Object, string)) (st
 	var all sync.WaitGroup
 	var taken atomic.Int64
 	for i := range clients {
-		c := s.client(config(s.t, s.loud)) // with a connection of its own
+		c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud)) // with a connection of its own
 		all.Go(func() {
 			for n := i; ctx.Err() == nil; n += clients {
 				o, text := patch(n)
@@ -164,17 +160,13 @@ func (s *shop) shareOneQueue() {
 	level.Name, schema.Name = "fairlead-tenants", "fairlead-tenants"
 	before := map[client.Object]client.Patch{}
 	for _, o := range []client.Object{level, schema} {
-		if err := s.api.Get(s.t.Context(), client.ObjectKeyFromObject(o), o); err != nil {
-			s.t.Fatal(err)
-		}
+		s.Get(s.t, o)
 		before[o] = client.MergeFrom(o.DeepCopyObject().(client.Object))
 	}
 	queuing := level.Spec.Limited.LimitResponse.Queuing
 	queuing.Queues, queuing.HandSize, queuing.QueueLengthLimit = 1, 1, 1000
 	schema.Spec.DistinguisherMethod = nil
 	for _, o := range []client.Object{level, schema} {
-		if err := s.api.Patch(s.t.Context(), o, before[o]); err != nil {
-			s.t.Fatal(err)
-		}
+		kubetest.Must(s.t, s.API.Patch(s.t.Context(), o, before[o]))
 	}
 }

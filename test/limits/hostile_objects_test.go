@@ -13,6 +13,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -26,8 +28,8 @@ import (
 // A wish for what is somebody else's, or nobody's to grant, gets nothing; nor does it tell whose that is.
 func testHostileWishes(t *testing.T, s *siege) {
 	theirs := loadBalancer("quiet", "wished", s.alpha)
-	theirs.Spec.ClassName, theirs.Spec.Addresses = "wishes", []string{s.address(200).String()}
-	s.create(theirs)
+	theirs.Spec.ClassName, theirs.Spec.Addresses = "wishes", []string{s.Address(200).String()}
+	s.Create(s.t, theirs)
 	s.served(theirs)
 	granted, accepted := clusterv1.ConditionAddressGranted, clusterv1.ConditionAccepted
 	cases := []struct {
@@ -38,17 +40,17 @@ func testHostileWishes(t *testing.T, s *siege) {
 		condition, reason string
 		says              []string
 	}{
-		{name: "another-tenants", class: "wishes", addresses: []string{s.address(200).String()}, condition: granted, reason: clusterv1.ReasonAddressInUse, says: []string{s.address(200).String()}},
-		{name: "not-requestable", class: class, addresses: []string{s.address(150).String()}, condition: granted, reason: clusterv1.ReasonAddressNotRequestable, says: []string{pool}},
+		{name: "another-tenants", class: "wishes", addresses: []string{s.Address(200).String()}, condition: granted, reason: clusterv1.ReasonAddressInUse, says: []string{s.Address(200).String()}},
+		{name: "not-requestable", class: class, addresses: []string{s.Address(150).String()}, condition: granted, reason: clusterv1.ReasonAddressNotRequestable, says: []string{pool}},
 		{name: "web-address", class: class, addresses: []string{s.webAt.Addr().String()}, condition: granted, reason: clusterv1.ReasonAddressNotRequestable},
 		{name: "no-pools", class: "wishes", addresses: []string{"8.8.8.8"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool, says: []string{"8.8.8.8"}},
-		{name: "the-hubs", class: "wishes", addresses: []string{s.address(1).String()}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "the-hubs", class: "wishes", addresses: []string{s.Address(1).String()}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
 		{name: "anything", class: "wishes", addresses: []string{"0.0.0.0"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
 		{name: "multicast", class: "wishes", addresses: []string{"224.0.0.1"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
 		{name: "other-family", class: "wishes", addresses: []string{"2001:db8::1"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "other-class", class: class, addresses: []string{s.address(201).String()}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "other-class", class: class, addresses: []string{s.Address(201).String()}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
 		{name: "gold-pool", class: "wishes", pools: []string{"private"}, condition: granted, reason: clusterv1.ReasonPoolNotAllowed, says: []string{"private"}},
-		{name: "gold-address", class: "wishes", pools: []string{"private"}, addresses: []string{s.address(210).String()}, condition: granted, reason: clusterv1.ReasonPoolNotAllowed},
+		{name: "gold-address", class: "wishes", pools: []string{"private"}, addresses: []string{s.Address(210).String()}, condition: granted, reason: clusterv1.ReasonPoolNotAllowed},
 		{name: "no-pool", class: "wishes", pools: []string{"nowhere"}, condition: granted, reason: clusterv1.ReasonPoolNotFound, says: []string{"nowhere"}},
 		{name: "no-ipv6", class: "wishes", families: []clusterv1.IPFamily{clusterv1.IPv6}, condition: granted, reason: clusterv1.ReasonFamilyNotInPool},
 		{name: "closed-class", class: "closed", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"closed"`, "ask the hub's operator"}},
@@ -58,9 +60,7 @@ func testHostileWishes(t *testing.T, s *siege) {
 	for _, c := range cases {
 		l := loadBalancer("mallory", c.name, s.alpha)
 		l.Spec.ClassName, l.Spec.AddressPools, l.Spec.Addresses, l.Spec.IPFamilies = c.class, c.pools, c.addresses, c.families
-		if err := s.mallory.Create(t.Context(), l); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, s.mallory.Create(t.Context(), l))
 		made = append(made, l)
 	}
 	for i, c := range cases {
@@ -70,7 +70,7 @@ func testHostileWishes(t *testing.T, s *siege) {
 		}
 	}
 	// Written as no address of a pool ever is: not even stored.
-	for _, a := range []string{"::ffff:" + s.address(201).String(), s.address(201).String() + "/32", "fe80::1%lo", "localhost", " " + s.address(201).String(), "127.1"} {
+	for _, a := range []string{"::ffff:" + s.Address(201).String(), s.Address(201).String() + "/32", "fe80::1%lo", "localhost", " " + s.Address(201).String(), "127.1"} {
 		l := loadBalancer("mallory", "odd", s.alpha)
 		l.Spec.ClassName, l.Spec.Addresses = "wishes", []string{a}
 		if err := s.mallory.Create(t.Context(), l); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "spec.addresses") || !strings.Contains(err.Error(), "such as 192.0.2.7") {
@@ -89,7 +89,7 @@ func testHostileRights(t *testing.T, s *siege) {
 	}
 	tries := map[string]error{}
 	for _, o := range []client.Object{
-		loadBalancer("quiet", "trojan", s.alpha), targets("quiet", s.alpha),
+		loadBalancer("quiet", "trojan", s.alpha), kubetest.NodeTargets("quiet", s.alpha.Addr()),
 		&v1alpha1.Address{ObjectMeta: in("", "192.0.2.1"), Spec: v1alpha1.AddressSpec{Address: "192.0.2.1", Pool: pool, Phase: v1alpha1.AddressGranted}},
 		&v1alpha1.AddressPool{ObjectMeta: in("", "mine"), Spec: v1alpha1.AddressPoolSpec{Ranges: []string{"192.0.2.0/24"}}},
 		proxyClass("mine", "wished"), tenant("mine", nil),
@@ -132,9 +132,7 @@ func testHostileRights(t *testing.T, s *siege) {
 	// A status that comes with a new object is not taken, and one in an update changes nothing.
 	l := loadBalancer("mallory", "boaster", s.alpha)
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.1"}}
-	if err := s.mallory.Create(ctx, l); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.mallory.Create(ctx, l))
 	s.served(l)
 	l.Status.Addresses[0].Value = "192.0.2.1"
 	if err := s.mallory.Update(ctx, l); client.IgnoreNotFound(err) != nil && !apierrors.IsConflict(err) {
@@ -150,9 +148,7 @@ func testHostileRights(t *testing.T, s *siege) {
 func testHostileMetadata(t *testing.T, s *siege) {
 	ctx := t.Context()
 	yes := true
-	if err := s.api.Get(ctx, client.ObjectKeyFromObject(s.web), s.web); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.API.Get(ctx, client.ObjectKeyFromObject(s.web), s.web))
 	before := s.web.DeepCopy()
 	owned := loadBalancer("mallory", "owned", s.alpha)
 	owned.OwnerReferences = []metav1.OwnerReference{
@@ -165,16 +161,14 @@ func testHostileMetadata(t *testing.T, s *siege) {
 	marked.Labels = map[string]string{v1alpha1.LabelTenant: "quiet", v1alpha1.LabelFor: "web", "app.kubernetes.io/managed-by": "fairlead-manager"}
 	marked.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Service/default/web", v1alpha1.AnnotationHeldUntil: "9999-12-31T23:59:59Z", clusterv1.DisabledAnnotation: ""}
 	for _, l := range []*clusterv1.LoadBalancer{owned, stuck, bare, marked} {
-		if err := s.mallory.Create(ctx, l); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, s.mallory.Create(ctx, l))
 		s.served(l)
 	}
 	at := map[string]netip.Addr{}
 	for _, l := range []*clusterv1.LoadBalancer{owned, stuck, bare, marked} {
 		at[l.Name] = netip.MustParseAddr(l.Status.Addresses[0].Value)
 		if l == bare { // not even our finalizer is there: it goes at once, and what it held is kept for it
-			s.eventually("it to go before the manager has put its finalizer back", func(ctx context.Context) error {
+			poll.Eventually(s.t, soon, "it to go before the manager has put its finalizer back", func(ctx context.Context) error {
 				if err := s.mallory.Patch(ctx, l, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))); err != nil {
 					return err
 				}
@@ -183,16 +177,16 @@ func testHostileMetadata(t *testing.T, s *siege) {
 		} else if err := s.mallory.Delete(ctx, l); err != nil {
 			t.Fatal(err)
 		}
-		s.eventually("the address of "+l.Name+" to be free, or kept", func(ctx context.Context) error {
+		poll.Eventually(s.t, soon, "the address of "+l.Name+" to be free, or kept", func(ctx context.Context) error {
 			a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: at[l.Name].String()}}
-			err := s.api.Get(ctx, client.ObjectKeyFromObject(a), a)
+			err := s.API.Get(ctx, client.ObjectKeyFromObject(a), a)
 			if err == nil && (l != bare || a.Annotations[v1alpha1.AnnotationHeldUntil] == "") {
 				return fmt.Errorf("it is %s, of %v", a.Spec.Phase, a.Spec.Holders)
 			}
 			return client.IgnoreNotFound(err)
 		})
 		if l == bare { // and is served on, as long as it is granted: a list that lacks it may be incomplete
-			s.eventually("a client of what is kept to be answered", func(ctx context.Context) error {
+			poll.Eventually(s.t, soon, "a client of what is kept to be answered", func(ctx context.Context) error {
 				heard, err := word(ctx, netip.AddrPortFrom(at[l.Name], 8080))
 				if err == nil && heard != "alpha" {
 					err = fmt.Errorf("it hears %q", heard)
@@ -204,14 +198,14 @@ func testHostileMetadata(t *testing.T, s *siege) {
 		s.unserved(netip.AddrPortFrom(at[l.Name], 8080))
 	}
 	again := loadBalancer("mallory", "bare", s.alpha)
-	s.create(again)
+	s.Create(s.t, again)
 	if is := s.served(again); is.Addr() != at["bare"] {
 		t.Errorf("it comes back at %s, and had %s", is, at["bare"])
 	}
 	s.drop(again)
 	s.unserved(netip.AddrPortFrom(at["bare"], 8080))
-	s.eventually("what a finalizer of its tenant's keeps to say that it is served no more", func(ctx context.Context) error {
-		if err := s.api.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil {
+	poll.Eventually(s.t, soon, "what a finalizer of its tenant's keeps to say that it is served no more", func(ctx context.Context) error {
+		if err := s.API.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil {
 			return err
 		}
 		c := meta.FindStatusCondition(stuck.Status.Conditions, clusterv1.ConditionReady)
@@ -220,17 +214,15 @@ func testHostileMetadata(t *testing.T, s *siege) {
 		}
 		return nil
 	})
-	if err := s.api.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil || !slices.Equal(stuck.Finalizers, []string{"example.com/never"}) {
+	if err := s.API.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil || !slices.Equal(stuck.Finalizers, []string{"example.com/never"}) {
 		t.Errorf("of its finalizers %q are left, %v", stuck.Finalizers, err)
 	}
-	if err := s.mallory.Patch(ctx, stuck, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.api.Get(ctx, client.ObjectKeyFromObject(s.web), s.web); err != nil || s.web.UID != before.UID || s.web.DeletionTimestamp != nil || s.web.Generation != before.Generation {
+	kubetest.Must(t, s.mallory.Patch(ctx, stuck, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))))
+	if err := s.API.Get(ctx, client.ObjectKeyFromObject(s.web), s.web); err != nil || s.web.UID != before.UID || s.web.DeletionTimestamp != nil || s.web.Generation != before.Generation {
 		t.Errorf("another tenant's LoadBalancer was touched: %+v, %v", s.web.ObjectMeta, err)
 	}
 	for _, o := range []client.Object{s.wished, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: class}}} {
-		if err := s.api.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil || o.GetDeletionTimestamp() != nil {
+		if err := s.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil || o.GetDeletionTimestamp() != nil {
 			t.Errorf("%T %s: %v", o, o.GetName(), err)
 		}
 	}
@@ -244,14 +236,12 @@ func testHostileWords(t *testing.T, s *siege) {
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "mallory", Name: v1alpha1.AgentLease, Annotations: map[string]string{
 		v1alpha1.AnnotationClusterUID: words(1000), v1alpha1.AnnotationVersion: words(1000), v1alpha1.AnnotationRefused: words(1000) + " now", v1alpha1.AnnotationEpoch: "-9223372036854775809",
 	}}}
-	if err := s.mallory.Create(ctx, lease); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.mallory.Create(ctx, lease))
 	mine := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "mallory"}}
 	connected := func(says string) {
 		t.Helper()
-		s.eventually("the Tenant's status to be written", func(ctx context.Context) error {
-			if err := s.api.Get(ctx, client.ObjectKeyFromObject(mine), mine); err != nil {
+		poll.Eventually(s.t, soon, "the Tenant's status to be written", func(ctx context.Context) error {
+			if err := s.API.Get(ctx, client.ObjectKeyFromObject(mine), mine); err != nil {
 				return err
 			}
 			c := meta.FindStatusCondition(mine.Status.Conditions, v1alpha1.ConditionAgentConnected)
@@ -269,9 +259,7 @@ func testHostileWords(t *testing.T, s *siege) {
 		lease.Annotations[key] = value
 		now := metav1.NowMicro()
 		lease.Spec.RenewTime = &now
-		if err := s.mallory.Update(ctx, lease); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, s.mallory.Update(ctx, lease))
 	}
 	connected(v1alpha1.ReasonAgentNeverSeen)
 	say(v1alpha1.AnnotationClusterUID, "11111111-2222-3333-4444-555555555555")
@@ -282,7 +270,7 @@ func testHostileWords(t *testing.T, s *siege) {
 	}
 
 	l := loadBalancer("mallory", strings.Repeat("a.b-", 15)+"abc", s.alpha) // 63
-	g := targets("mallory", s.alpha)
+	g := kubetest.NodeTargets("mallory", s.alpha.Addr())
 	g.Name = strings.Repeat("long-name.", 25) + "abc" // 253
 	g.Labels = map[string]string{v1alpha1.LabelTargets: "odd"}
 	l.Spec.Selector = &metav1.LabelSelector{MatchLabels: g.Labels}
@@ -291,13 +279,11 @@ func testHostileWords(t *testing.T, s *siege) {
 	g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: words(252), UID: words(63), Addresses: []string{words(253), "10.0.0.1"}})
 	g.Annotations = map[string]string{"example.com/odd": strings.Repeat(odd, 10000)}
 	for _, o := range []client.Object{g, l} {
-		if err := s.mallory.Create(ctx, o); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, s.mallory.Create(ctx, o))
 	}
 	s.served(l)
-	s.eventually("the TargetGroup's status to be written", func(ctx context.Context) error {
-		if err := s.api.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
+	poll.Eventually(s.t, soon, "the TargetGroup's status to be written", func(ctx context.Context) error {
+		if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 			return err
 		}
 		if c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted); c == nil || c.Status != metav1.ConditionFalse || !strings.Contains(c.Message, "spec.targets[1].addresses") {
@@ -332,16 +318,14 @@ func testHostileSizes(t *testing.T, s *siege) {
 	mixed := loadBalancer("mallory", "mixed", s.alpha)
 	mixed.Spec.SourceRanges = []string{"::ffff:0.0.0.0/95"}
 	for _, o := range []*clusterv1.LoadBalancer{l, many} {
-		if err := s.mallory.Create(ctx, o); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, s.mallory.Create(ctx, o))
 	}
 	if err := s.mallory.Create(ctx, mixed); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "spec.sourceRanges") {
 		t.Errorf("a range of both families: %v", err)
 	}
 	s.refused(l, clusterv1.ConditionDegraded, clusterv1.ReasonNoTargets)
 	s.served(many)
-	s.eventually("all its ports to be served", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "all its ports to be served", func(ctx context.Context) error {
 		at, err := netip.ParseAddr(many.Status.Addresses[0].Value)
 		if err != nil {
 			return err

@@ -11,6 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/json"
@@ -19,7 +21,7 @@ import (
 
 // to is a LoadBalancer with a TargetGroup of its own, whose one target has those addresses.
 func (s *siege) to(namespace, name string, addresses ...string) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
-	l, g := loadBalancer(namespace, name, s.beta), targets(namespace, s.beta)
+	l, g := loadBalancer(namespace, name, s.beta), kubetest.NodeTargets(namespace, s.beta.Addr())
 	label := map[string]string{v1alpha1.LabelTargets: name}
 	g.Name, g.Labels, l.Spec.Selector = name, label, &metav1.LabelSelector{MatchLabels: label}
 	g.Spec.Targets[0].Addresses = addresses
@@ -32,7 +34,7 @@ func testHostileTargets(t *testing.T, s *siege) {
 	own, special, noHost, neither := "the hub's operator adds its range to spec.targetCIDRs", "adds it to spec.targetCIDRs by itself", "is no host's address: write the host's", "is neither an IP address nor a DNS name"
 	type refusal struct{ namespace, address, reason, says string }
 	cases := []refusal{
-		{"mallory", s.address(1).String(), notAllowed, own}, // the hub's
+		{"mallory", s.Address(1).String(), notAllowed, own}, // the hub's
 		{"mallory", s.webAt.Addr().String(), notAllowed, own},
 		{"mallory", "10.0.0.1", notAllowed, own},
 		{"mallory", "::ffff:10.0.0.1", notAllowed, own},
@@ -76,7 +78,7 @@ func testHostileTargets(t *testing.T, s *siege) {
 	for i, c := range cases {
 		l, g := s.to(c.namespace, fmt.Sprintf("target-%d", i), c.address)
 		made[i] = l
-		s.create(g, l)
+		s.Create(s.t, g, l)
 	}
 	for i, c := range cases {
 		if c.reason == notResolved {
@@ -87,8 +89,8 @@ func testHostileTargets(t *testing.T, s *siege) {
 		s.refused(made[i], clusterv1.ConditionDegraded, c.reason, "TargetGroup target-"+fmt.Sprint(i), "spec.targets[0].addresses", c.says)
 		s.silent(made[i])
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: made[i].Name}}
-		s.eventually("the TargetGroup to say so", func(ctx context.Context) error {
-			if err := s.api.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
+		poll.Eventually(s.t, soon, "the TargetGroup to say so", func(ctx context.Context) error {
+			if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 				return err
 			}
 			for _, x := range g.Status.Conditions {
@@ -101,11 +103,9 @@ func testHostileTargets(t *testing.T, s *siege) {
 	}
 	// What is allowed is served, however it is written, beside what is not.
 	mapped, g := s.to("mallory", "mapped", "10.0.0.1", "::FFFF:127.0.0.1")
-	s.create(g, mapped)
+	s.Create(s.t, g, mapped)
 	s.refused(mapped, clusterv1.ConditionDegraded, notAllowed, own) // the first of each family counts
-	if err := s.mallory.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"targets":[{"name":"node-1","uid":"uid-1","addresses":["::FFFF:127.0.0.1"]},{"name":"node-2","uid":"uid-2","addresses":["10.0.0.1"]}]}}`))); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, s.mallory.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"targets":[{"name":"node-1","uid":"uid-1","addresses":["::FFFF:127.0.0.1"]},{"name":"node-2","uid":"uid-2","addresses":["10.0.0.1"]}]}}`))))
 	s.served(mapped)
 	for _, l := range append(made, mapped) {
 		s.drop(l)
@@ -118,11 +118,11 @@ const notResolved = ""
 // drop deletes a LoadBalancer and waits until it is gone.
 func (s *siege) drop(l *clusterv1.LoadBalancer) {
 	s.t.Helper()
-	if err := s.api.Delete(s.t.Context(), l); client.IgnoreNotFound(err) != nil {
+	if err := s.API.Delete(s.t.Context(), l); client.IgnoreNotFound(err) != nil {
 		s.t.Fatal(err)
 	}
-	s.eventually(l.Name+" to go", func(ctx context.Context) error {
-		err := s.api.Get(ctx, client.ObjectKeyFromObject(l), l)
+	poll.Eventually(s.t, soon, l.Name+" to go", func(ctx context.Context) error {
+		err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l)
 		if err == nil {
 			return fmt.Errorf("it is there, with finalizers %q", l.Finalizers)
 		}
@@ -136,14 +136,12 @@ func testRestlessTargets(t *testing.T, s *siege) {
 	l := loadBalancer("mallory", "restless", s.alpha)
 	label := map[string]string{v1alpha1.LabelTargets: "restless"}
 	l.Spec.Selector = &metav1.LabelSelector{MatchLabels: label}
-	g := targets("mallory", s.alpha)
+	g := kubetest.NodeTargets("mallory", s.alpha.Addr())
 	g.Name, g.Labels = "restless", label
-	s.create(g, l)
+	s.Create(s.t, g, l)
 	served := s.served(l)
 	_, offset, err := s.Writes(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for i, pace := 0, time.NewTicker(interval); i < changes; i++ {
 		<-pace.C
 		at := s.alpha
@@ -154,21 +152,19 @@ func testRestlessTargets(t *testing.T, s *siege) {
 		for n := range 1 + i%5 {
 			g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprintf("node-%d", n), UID: fmt.Sprintf("uid-%d-%d", i, n), Addresses: []string{at.Addr().String()}})
 		}
-		if err := s.mallory.Patch(t.Context(), g.DeepCopy(), client.RawPatch(types.MergePatchType, merge(t, map[string]any{"spec": g.Spec}))); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, s.mallory.Patch(t.Context(), g.DeepCopy(), client.RawPatch(types.MergePatchType, merge(t, map[string]any{"spec": g.Spec}))))
 		if err := answers(t.Context(), served); err != nil {
 			t.Errorf("change %d: %v", i, err)
 		}
 	}
-	s.eventually("the last change to be served", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "the last change to be served", func(ctx context.Context) error {
 		if heard, err := word(ctx, served); err != nil || heard != "beta." {
 			return fmt.Errorf("it is answered %q, %w", heard, err)
 		}
 		if c, err := s.conditionOf(ctx, l, clusterv1.ConditionReady); err != nil || c.Status != metav1.ConditionTrue {
 			return fmt.Errorf("%+v %w", c, err)
 		}
-		if err := s.api.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
+		if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 			return err
 		}
 		if n := len(g.Spec.Targets); g.Status.Members != fmt.Sprintf("%d/%d", n, n) {
@@ -182,9 +178,7 @@ func testRestlessTargets(t *testing.T, s *siege) {
 		}
 	}
 	writes, _, err := s.Writes(offset)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	by := map[string]int{}
 	for _, w := range writes {
 		if !strings.HasSuffix(w.User, ":mallory:fairlead-agent") && w.Resource != "leases" {
@@ -205,8 +199,6 @@ func testRestlessTargets(t *testing.T, s *siege) {
 func merge(t *testing.T, v any) []byte {
 	t.Helper()
 	b, err := json.Marshal(v)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return b
 }

@@ -17,6 +17,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,16 +47,16 @@ func TestHostileTenant(t *testing.T) {
 	h.basics(mallory, quiet, wide)
 	s := &siege{hub: h, managerLog: filepath.Join(t.TempDir(), "manager.log")}
 	s.alpha, s.beta = startTwins(t)
-	s.wished = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "wished"}, Spec: v1alpha1.AddressPoolSpec{Requestable: true, Ranges: []string{h.address(200).String() + "-" + h.address(209).String()}}}
+	s.wished = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "wished"}, Spec: v1alpha1.AddressPoolSpec{Requestable: true, Ranges: []string{h.Address(200).String() + "-" + h.Address(209).String()}}}
 	s.private = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "private"}, Spec: v1alpha1.AddressPoolSpec{
-		Requestable: true, Ranges: []string{h.address(210).String() + "-" + h.address(219).String()}, Use: &v1alpha1.PoolUse{Tenants: &metav1.LabelSelector{MatchLabels: map[string]string{"tier": "gold"}}}}}
-	h.create(s.wished, s.private, proxyClass("wishes", "wished"), proxyClass("closed", "wished"))
+		Requestable: true, Ranges: []string{h.Address(210).String() + "-" + h.Address(219).String()}, Use: &v1alpha1.PoolUse{Tenants: &metav1.LabelSelector{MatchLabels: map[string]string{"tier": "gold"}}}}}
+	h.Create(h.t, s.wished, s.private, proxyClass("wishes", "wished"), proxyClass("closed", "wished"))
 	kept(t, testkit.Command{Name: "manager", Path: program, Log: s.managerLog, Args: []string{"manager", "--kubeconfig=" + h.managerAccount(), "--metrics-address="}})
-	kept(t, h.proxyCommand("edge-1", h.proxyAccount("edge-1"), t.TempDir()))
-	s.mallory = h.client(config(t, h.account("mallory", v1alpha1.AgentServiceAccount)))
+	kept(t, h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), t.TempDir()))
+	s.mallory = kubetest.Client(h.t, h.ConfigFor(h.t, "mallory", v1alpha1.AgentServiceAccount))
 
 	s.web, s.own = loadBalancer("quiet", "web", s.alpha), loadBalancer("mallory", "own", s.alpha)
-	h.create(targets("quiet", s.alpha), targets("mallory", s.alpha), s.web, s.own)
+	h.Create(h.t, kubetest.NodeTargets("quiet", s.alpha.Addr()), kubetest.NodeTargets("mallory", s.alpha.Addr()), s.web, s.own)
 	s.webAt, s.ownAt = h.served(s.web), h.served(s.own)
 	unharmed := s.watched()
 	for _, test := range []struct {
@@ -78,9 +80,7 @@ func TestHostileTenant(t *testing.T) {
 	unharmed()
 	// The manager never wrote what the API server refuses.
 	said, err := os.ReadFile(s.managerLog)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for line := range strings.Lines(string(said)) {
 		if strings.Contains(line, "is invalid") || strings.Contains(line, "panic") {
 			t.Errorf("the manager says %s", line)
@@ -120,9 +120,7 @@ func startTwins(t *testing.T) (alpha, beta netip.AddrPort) {
 	t.Helper()
 	for range 100 {
 		a, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		at := netip.MustParseAddrPort(a.Addr().String())
 		b, err := net.Listen("tcp", fmt.Sprintf("127.0.0.2:%d", at.Port()))
 		if err != nil {
@@ -154,7 +152,7 @@ func say(t *testing.T, l net.Listener, word string) {
 
 // conditionOf is one of a LoadBalancer, for its present generation.
 func (s *siege) conditionOf(ctx context.Context, l *clusterv1.LoadBalancer, kind string) (*metav1.Condition, error) {
-	if err := s.api.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
+	if err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 		return nil, err
 	}
 	c := meta.FindStatusCondition(l.Status.Conditions, kind)
@@ -167,7 +165,7 @@ func (s *siege) conditionOf(ctx context.Context, l *clusterv1.LoadBalancer, kind
 // refused waits until a LoadBalancer's condition says no, with a reason, and holds its message to some words.
 func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...string) {
 	s.t.Helper()
-	s.eventually(l.Namespace+"/"+l.Name+" to be refused", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, l.Namespace+"/"+l.Name+" to be refused", func(ctx context.Context) error {
 		c, err := s.conditionOf(ctx, l, kind)
 		if err != nil {
 			return err
@@ -192,7 +190,7 @@ func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...
 // holds says which addresses a LoadBalancer has in the ledger.
 func (s *siege) holds(ctx context.Context, namespace, name string) ([]string, error) {
 	all := &v1alpha1.AddressList{}
-	if err := s.api.List(ctx, all); err != nil {
+	if err := s.API.List(ctx, all); err != nil {
 		return nil, err
 	}
 	var out []string
@@ -225,7 +223,7 @@ func word(ctx context.Context, at netip.AddrPort) (string, error) {
 // unserved waits until nothing is heard at an address.
 func (s *siege) unserved(at netip.AddrPort) {
 	s.t.Helper()
-	s.eventually(at.String()+" to be served no more", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, at.String()+" to be served no more", func(ctx context.Context) error {
 		if heard, err := word(ctx, at); err == nil {
 			return fmt.Errorf("a client hears %q", heard)
 		}
@@ -236,8 +234,8 @@ func (s *siege) unserved(at netip.AddrPort) {
 // silent waits until clients of a LoadBalancer that has an address are turned away there.
 func (s *siege) silent(l *clusterv1.LoadBalancer) {
 	s.t.Helper()
-	s.eventually(l.Name+" to turn clients away", func(ctx context.Context) error {
-		if err := s.api.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
+	poll.Eventually(s.t, soon, l.Name+" to turn clients away", func(ctx context.Context) error {
+		if err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
 		if len(l.Status.Addresses) == 0 {

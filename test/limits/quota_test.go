@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -26,17 +27,17 @@ import (
 func (h *hub) counts() {
 	h.t.Helper()
 	tries := 0
-	h.eventually("a new ResourceQuota to count our kinds", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "a new ResourceQuota to count our kinds", func(ctx context.Context) error {
 		tries++
 		q := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "try-" + strconv.Itoa(tries)}}
 		q.Spec.Hard = corev1.ResourceList{"count/targetgroups.fairlead.dev": resource.MustParse("1"), "count/loadbalancers.cluster.x-k8s.io": resource.MustParse("1")}
-		if err := h.api.Create(ctx, q); err != nil {
+		if err := h.API.Create(ctx, q); err != nil {
 			return err
 		}
 		within, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		return testkit.Poll(within, 20*time.Millisecond, "its counts", func(ctx context.Context) error {
-			if err := h.api.Get(ctx, client.ObjectKeyFromObject(q), q); err != nil {
+		return poll.Until(within, 20*time.Millisecond, "its counts", func(ctx context.Context) error {
+			if err := h.API.Get(ctx, client.ObjectKeyFromObject(q), q); err != nil {
 				return err
 			}
 			if len(q.Status.Used) < 2 {
@@ -51,8 +52,8 @@ func (h *hub) counts() {
 func (s *shop) tooMany() {
 	s.t.Helper()
 	quota := &corev1.ResourceQuota{}
-	s.eventually("the ResourceQuota to count", func(ctx context.Context) error {
-		if err := s.api.Get(ctx, client.ObjectKey{Namespace: "loud", Name: "fairlead"}, quota); err != nil {
+	poll.Eventually(s.t, soon, "the ResourceQuota to count", func(ctx context.Context) error {
+		if err := s.API.Get(ctx, client.ObjectKey{Namespace: "loud", Name: "fairlead"}, quota); err != nil {
 			return err
 		}
 		if n := len(quota.Status.Used); n != 3 {
@@ -61,14 +62,14 @@ func (s *shop) tooMany() {
 		return nil
 	})
 	target := startTarget(s.t)
-	c := s.client(config(s.t, s.loud))
+	c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud))
 	for _, what := range []struct {
 		tried, most int64
 		make        func(i int) client.Object
 	}{
 		{200, 2*20 + 10, func(i int) client.Object { return loadBalancer("loud", "noise-"+strconv.Itoa(i), target) }},
 		{200, 20 + 10 - 1, func(i int) client.Object { // one is there
-			g := targets("loud", target)
+			g := kubetest.NodeTargets("loud", target.Addr())
 			g.Name = "noise-" + strconv.Itoa(i)
 			return g
 		}},
@@ -89,9 +90,7 @@ func (s *shop) tooMany() {
 				return nil
 			})
 		}
-		if err := all.Wait(); err != nil {
-			s.t.Fatal(err)
-		}
+		kubetest.Must(s.t, all.Wait())
 		if taken.Load() != what.most || taken.Load()+refused.Load() != what.tried {
 			s.t.Errorf("of %d %T %d were taken and %d refused, want %d taken", what.tried, what.make(0), taken.Load(), refused.Load(), what.most)
 		}
@@ -116,7 +115,7 @@ func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 // tooLarge: what is larger than the schema and the API server admit is refused.
 func (s *shop) tooLarge() {
 	s.t.Helper()
-	c := s.client(config(s.t, s.loud))
+	c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud))
 	notes, body := hugeGroup(0, 0), hugeGroup(0, 0)
 	notes.Annotations["more"] = strings.Repeat("x", 20<<10)
 	body.Labels = map[string]string{"x": strings.Repeat("x", 4<<20)}

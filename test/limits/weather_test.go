@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -36,11 +37,7 @@ const (
 // served, nothing is freed, nobody asks without pause, and when it answers again all becomes as it should be.
 func TestBadAnswers(t *testing.T) {
 	h := startHub(t, testkit.Options{Name: "hub"})
-	own := &hub{ControlPlane: kubetest.Start(t, testkit.Options{Name: "shop"}), t: t, scheme: h.scheme}
-	own.api = own.client(own.RESTConfig())
-	if err := rbac.InstallTenant(t.Context(), own.RESTConfig()); err != nil {
-		t.Fatal(err)
-	}
+	own := &hub{Cluster: kubetest.StartCluster(t, testkit.Options{Name: "shop"}, rbac.InstallTenant), t: t}
 	parts := map[string]*faulty{}
 	for i, name := range []string{"manager", "proxy", "agent"} {
 		parts[name] = startFaulty(t, h.RESTConfig(), uint64(i))
@@ -53,19 +50,19 @@ func TestBadAnswers(t *testing.T) {
 	become(mixed)
 	h.basics(tenant("shop", nil))
 	h.manager(parts["manager"].through(t, h.managerAccount()))
-	kept(t, h.proxyCommand("edge-1", parts["proxy"].through(t, h.proxyAccount("edge-1")), t.TempDir()))
+	kept(t, h.proxyCommand("edge-1", parts["proxy"].through(t, h.ProxyKubeconfig(h.t, "edge-1")), t.TempDir()))
 	kept(t, testkit.Command{Name: "agent", Path: program, Args: []string{
-		"agent", "--tenant=shop", "--hub-kubeconfig=" + parts["agent"].through(t, h.account("shop", v1alpha1.AgentServiceAccount)),
-		"--kubeconfig=" + own.account(v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=",
+		"agent", "--tenant=shop", "--hub-kubeconfig=" + parts["agent"].through(t, h.KubeconfigFor(h.t, "shop", v1alpha1.AgentServiceAccount)),
+		"--kubeconfig=" + own.KubeconfigFor(own.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=",
 	}})
 	target := startTarget(t)
 	web := loadBalancer("shop", "web", target)
-	g := targets("shop", target)
+	g := kubetest.NodeTargets("shop", target.Addr())
 	g.Name = "mine"
 	g.Labels = map[string]string{"of": "web"}
 	web.Spec.Selector = &metav1.LabelSelector{MatchLabels: g.Labels}
-	h.create(g, web)
-	own.create(service(0), service(1), service(2))
+	h.Create(h.t, g, web)
+	own.Create(own.t, service(0), service(1), service(2))
 	at := h.served(web)
 	for i := range 3 {
 		own.addressed(i)
@@ -97,10 +94,8 @@ func TestBadAnswers(t *testing.T) {
 // storm has the tenant want other things, while traffic must go on.
 func (h *hub) storm(at netip.AddrPort) {
 	h.t.Helper()
-	if err := h.api.Delete(h.t.Context(), service(0)); err != nil {
-		h.t.Fatal(err)
-	}
-	h.create(service(3))
+	kubetest.Must(h.t, h.API.Delete(h.t.Context(), service(0)))
+	h.Create(h.t, service(3))
 	for end := time.Now().Add(storm); time.Now().Before(end); {
 		if err := answers(h.t.Context(), at); err != nil {
 			h.t.Fatalf("while the hub refuses all: %v", err)
@@ -112,8 +107,8 @@ func (h *hub) storm(at netip.AddrPort) {
 func (h *hub) settled(own *hub, at netip.AddrPort) {
 	h.t.Helper()
 	own.addressed(3)
-	h.eventually("the Service that was deleted to be gone, and its address free", func(ctx context.Context) error {
-		if err := own.api.Get(ctx, client.ObjectKeyFromObject(service(0)), &corev1.Service{}); !apierrors.IsNotFound(err) {
+	poll.Eventually(h.t, soon, "the Service that was deleted to be gone, and its address free", func(ctx context.Context) error {
+		if err := own.API.Get(ctx, client.ObjectKeyFromObject(service(0)), &corev1.Service{}); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("the Service is there (%v)", err)
 		}
 		if n := len(h.ledger()); n != 4 {
@@ -121,9 +116,9 @@ func (h *hub) settled(own *hub, at netip.AddrPort) {
 		}
 		return nil
 	})
-	h.eventually("every LoadBalancer to be programmed", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "every LoadBalancer to be programmed", func(ctx context.Context) error {
 		all := &clusterv1.LoadBalancerList{}
-		if err := h.api.List(ctx, all); err != nil {
+		if err := h.API.List(ctx, all); err != nil {
 			return err
 		}
 		for _, l := range all.Items {
@@ -139,9 +134,7 @@ func (h *hub) settled(own *hub, at netip.AddrPort) {
 func (h *hub) ledger() map[string]v1alpha1.AddressPhase {
 	h.t.Helper()
 	all := &v1alpha1.AddressList{}
-	if err := h.api.List(h.t.Context(), all); err != nil {
-		h.t.Fatal(err)
-	}
+	kubetest.Must(h.t, h.API.List(h.t.Context(), all))
 	out := map[string]v1alpha1.AddressPhase{}
 	for _, a := range all.Items {
 		out[a.Name] = a.Spec.Phase
@@ -160,9 +153,9 @@ func service(n int) *corev1.Service {
 // addressed waits until a Service shows an address.
 func (h *hub) addressed(n int) {
 	h.t.Helper()
-	h.eventually(fmt.Sprintf("Service %d to have an address", n), func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, fmt.Sprintf("Service %d to have an address", n), func(ctx context.Context) error {
 		s := service(n)
-		if err := h.api.Get(ctx, client.ObjectKeyFromObject(s), s); err != nil {
+		if err := h.API.Get(ctx, client.ObjectKeyFromObject(s), s); err != nil {
 			return err
 		}
 		if len(s.Status.LoadBalancer.Ingress) == 0 {

@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/examples/fks-provider/api/controlplane"
 	"fairlead.dev/fairlead/examples/fks-provider/api/infrastructure"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -33,7 +34,7 @@ type world struct {
 // newWorld makes a Cluster with a control plane, and infrastructure if infra isn't nil, and nobody's yet.
 func (h *hub) newWorld(t *testing.T, name string, infra *infrastructure.FKSClusterSpec, plane controlplane.FKSControlPlaneSpec) *world {
 	t.Helper()
-	h.namespace(t, name)
+	h.Create(t, kubetest.Namespace(name))
 	in := metav1.ObjectMeta{Namespace: name, Name: "my-cluster"}
 	plane.Version = "v1.36.1"
 	w := &world{hub: h, t: t, plane: &controlplane.FKSControlPlane{ObjectMeta: in, Spec: plane}}
@@ -41,21 +42,21 @@ func (h *hub) newWorld(t *testing.T, name string, infra *infrastructure.FKSClust
 	if infra != nil {
 		w.infra = &infrastructure.FKSCluster{ObjectMeta: in, Spec: *infra}
 		spec["infrastructureRef"] = map[string]any{"apiGroup": infrastructure.GroupVersion.Group, "kind": "FKSCluster", "name": in.Name}
-		h.create(t, w.infra)
+		h.Create(t, w.infra)
 	}
 	w.cluster = &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	w.cluster.SetAPIVersion("cluster.x-k8s.io/v1beta2")
 	w.cluster.SetKind("Cluster")
 	w.cluster.SetNamespace(name)
 	w.cluster.SetName(in.Name)
-	h.create(t, w.cluster, w.plane)
+	h.Create(t, w.cluster, w.plane)
 	return w
 }
 
 // owns makes the Cluster the owner of an object, as Cluster API does with what it refers to.
 func (w *world) owns(o client.Object) {
 	w.t.Helper()
-	change(w.t, w.hub, o, func(o client.Object) {
+	kubetest.Update(w.t, w.API, o, func(o client.Object) {
 		o.SetLabels(map[string]string{clusterv1.ClusterNameLabel: w.cluster.GetName()})
 		o.SetOwnerReferences([]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: w.cluster.GetName(), UID: w.cluster.GetUID()}})
 	})
@@ -64,21 +65,21 @@ func (w *world) owns(o client.Object) {
 // provisioned says on the Cluster that its infrastructure is, as Cluster API does.
 func (w *world) provisioned() {
 	w.t.Helper()
-	kubetest.Eventually(w.t, patience, "the Cluster's status", func(ctx context.Context) error {
-		if err := w.api.Get(ctx, client.ObjectKeyFromObject(w.cluster), w.cluster); err != nil {
+	poll.Eventually(w.t, patience, "the Cluster's status", func(ctx context.Context) error {
+		if err := w.API.Get(ctx, client.ObjectKeyFromObject(w.cluster), w.cluster); err != nil {
 			return err
 		}
 		if err := unstructured.SetNestedField(w.cluster.Object, true, "status", "initialization", "infrastructureProvisioned"); err != nil {
 			return err
 		}
-		return w.api.Status().Update(ctx, w.cluster)
+		return w.API.Status().Update(ctx, w.cluster)
 	})
 }
 
 func (w *world) waits(reason string) {
 	w.t.Helper()
-	wait(w.t, w.hub, w.plane, "to be "+reason, func(o *controlplane.FKSControlPlane) error {
-		return is(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionFalse, reason)
+	kubetest.Wait(w.t, w.API, w.plane, "to be "+reason, func(o *controlplane.FKSControlPlane) error {
+		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionFalse, reason)
 	})
 	if w.plane.Spec.ID != "" || w.plane.Status.Ready || w.plane.Status.Initialization != nil {
 		w.t.Fatalf("it is %s, and was made: %+v", reason, w.plane)
@@ -88,11 +89,11 @@ func (w *world) waits(reason string) {
 // available waits until provisioning is complete, as both contracts say it.
 func (w *world) available() {
 	w.t.Helper()
-	wait(w.t, w.hub, w.plane, "to be available", func(o *controlplane.FKSControlPlane) error {
+	kubetest.Wait(w.t, w.API, w.plane, "to be available", func(o *controlplane.FKSControlPlane) error {
 		if s := o.Status; !s.Ready || s.Initialization == nil || !s.Initialization.ControlPlaneInitialized || !s.ExternalManagedControlPlane || s.Version != o.Spec.Version {
 			return fmt.Errorf("its status is %+v", s)
 		}
-		return is(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionTrue, controlplane.ReasonAvailable)
+		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionTrue, controlplane.ReasonAvailable)
 	})
 }
 
@@ -100,9 +101,7 @@ func (w *world) available() {
 func (w *world) endpoints() []clusterv1.ClusterEndpoint {
 	w.t.Helper()
 	all := &clusterv1.ClusterEndpointList{}
-	if err := w.api.List(w.t.Context(), all, client.InNamespace(w.cluster.GetNamespace())); err != nil {
-		w.t.Fatal(err)
-	}
+	kubetest.Must(w.t, w.API.List(w.t.Context(), all, client.InNamespace(w.cluster.GetNamespace())))
 	return all.Items
 }
 
@@ -118,7 +117,7 @@ func (w *world) published(kind string, owner client.Object) {
 	if e.Labels[clusterv1.ClusterNameLabel] != w.cluster.GetName() || len(o) != 1 || o[0].Kind != kind || o[0].UID != owner.GetUID() || e.Spec.Cluster != w.cluster.GetName() {
 		w.t.Errorf("the ClusterEndpoint is %+v", e)
 	}
-	wait(w.t, w.hub, w.cluster, "to have the endpoint", func(c *unstructured.Unstructured) error {
+	kubetest.Wait(w.t, w.API, w.cluster, "to have the endpoint", func(c *unstructured.Unstructured) error {
 		host, _, err := unstructured.NestedString(c.Object, "spec", "controlPlaneEndpoint", "host")
 		port, _, err2 := unstructured.NestedInt64(c.Object, "spec", "controlPlaneEndpoint", "port")
 		if host != e.Spec.Host || port != int64(e.Spec.Port) {
@@ -131,9 +130,9 @@ func (w *world) published(kind string, owner client.Object) {
 // answers: what Cluster API finds in the Secret leads to the control plane.
 func (w *world) answers(version string) (kubeconfig string) {
 	w.t.Helper()
-	kubetest.Eventually(w.t, patience, "the control plane to answer with "+version, func(ctx context.Context) error {
+	poll.Eventually(w.t, patience, "the control plane to answer with "+version, func(ctx context.Context) error {
 		s := &corev1.Secret{}
-		if err := w.api.Get(ctx, client.ObjectKey{Namespace: w.cluster.GetNamespace(), Name: w.cluster.GetName() + "-kubeconfig"}, s); err != nil {
+		if err := w.API.Get(ctx, client.ObjectKey{Namespace: w.cluster.GetNamespace(), Name: w.cluster.GetName() + "-kubeconfig"}, s); err != nil {
 			return err
 		}
 		if s.Type != "cluster.x-k8s.io/secret" || s.Labels[clusterv1.ClusterNameLabel] != w.cluster.GetName() {
@@ -176,29 +175,25 @@ func entire(t *testing.T, h *hub, service *testkit.Process) {
 	w.available()
 	w.published("FKSControlPlane", w.plane)
 	before := w.answers("v1.36.1")
-	if err := errors.Join(service.Kill(), service.Start()); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, errors.Join(service.Kill(), service.Start()))
 	if after := w.answers("v1.36.1"); after != before {
 		t.Errorf("the kubeconfig was\n%s\nand is\n%s", before, after)
 	}
-	change(t, h, w.plane, func(o *controlplane.FKSControlPlane) { o.Spec.Version = "v1.37.0" })
+	kubetest.Update(t, h.API, w.plane, func(o *controlplane.FKSControlPlane) { o.Spec.Version = "v1.37.0" })
 	w.available()
 	w.answers("v1.37.0")
-	change(t, h, w.cluster, func(c *unstructured.Unstructured) {
+	kubetest.Update(t, h.API, w.cluster, func(c *unstructured.Unstructured) {
 		if err := unstructured.SetNestedField(c.Object, true, "spec", "paused"); err != nil {
 			t.Error(err)
 		}
 	})
-	wait(t, h, w.plane, "to be paused", func(o *controlplane.FKSControlPlane) error {
-		return is(o.Status.Conditions, controlplane.ConditionPaused, metav1.ConditionTrue, controlplane.ReasonPaused)
+	kubetest.Wait(t, h.API, w.plane, "to be paused", func(o *controlplane.FKSControlPlane) error {
+		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionPaused, metav1.ConditionTrue, controlplane.ReasonPaused)
 	})
-	if err := h.api.Delete(t.Context(), w.plane); err != nil {
-		t.Fatal(err)
-	}
+	h.Delete(t, w.plane)
 	w.answers("v1.37.0")
-	change(t, h, w.cluster, func(c *unstructured.Unstructured) { unstructured.RemoveNestedField(c.Object, "spec", "paused") })
-	h.gone(t, w.plane)
+	kubetest.Update(t, h.API, w.cluster, func(c *unstructured.Unstructured) { unstructured.RemoveNestedField(c.Object, "spec", "paused") })
+	h.WaitDeleted(t, w.plane)
 }
 
 // subset: the control plane waits for the infrastructure and not for an endpoint, which is its own to make.
@@ -224,11 +219,11 @@ func subset(t *testing.T, h *hub, _ *testkit.Process) {
 
 func (w *world) isProvisioned() {
 	w.t.Helper()
-	wait(w.t, w.hub, w.infra, "to be provisioned", func(o *infrastructure.FKSCluster) error {
+	kubetest.Wait(w.t, w.API, w.infra, "to be provisioned", func(o *infrastructure.FKSCluster) error {
 		if s := o.Status; !s.Ready || s.Initialization == nil || !s.Initialization.Provisioned {
 			return fmt.Errorf("its status is %+v", s)
 		}
-		return is(o.Status.Conditions, infrastructure.ConditionReady, metav1.ConditionTrue, infrastructure.ReasonReady)
+		return kubetest.CheckCondition(o.Status.Conditions, infrastructure.ConditionReady, metav1.ConditionTrue, infrastructure.ReasonReady)
 	})
 }
 
@@ -236,10 +231,8 @@ func (w *world) isProvisioned() {
 func (w *world) end() {
 	w.t.Helper()
 	for _, o := range []client.Object{w.plane, w.infra, w.cluster} {
-		if err := w.api.Delete(w.t.Context(), o); err != nil {
-			w.t.Fatal(err)
-		}
-		w.gone(w.t, o)
+		w.Delete(w.t, o)
+		w.WaitDeleted(w.t, o)
 	}
 }
 

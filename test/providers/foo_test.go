@@ -21,6 +21,7 @@ import (
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -41,10 +42,10 @@ type front struct {
 // newFront makes one at the hub's n-th address. How late members apply is set at the control address.
 func (h *hub) newFront(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *front {
 	t.Helper()
-	h.namespace(t, name)
+	h.Create(t, kubetest.Namespace(name))
 	in := metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}
 	f := &front{
-		hub: h, t: t, control: control, endpoint: clusterv1.Endpoint{Host: h.host(n).String(), Port: 7443},
+		hub: h, t: t, control: control, endpoint: clusterv1.Endpoint{Host: h.Address(n).String(), Port: 7443},
 		foo: &api.FooLoadBalancer{ObjectMeta: in}, group: &v1alpha1.TargetGroup{ObjectMeta: in}, machines: map[string]net.Listener{},
 	}
 	f.set(balancer.Settings{ApplyDelay: delay.String()})
@@ -52,7 +53,7 @@ func (h *hub) newFront(t *testing.T, control, name string, n byte, delay time.Du
 	for _, m := range machines {
 		f.add(m)
 	}
-	h.create(t, f.foo, f.group, &clusterv1.LoadBalancer{ObjectMeta: in, Spec: clusterv1.LoadBalancerSpec{
+	h.Create(t, f.foo, f.group, &clusterv1.LoadBalancer{ObjectMeta: in, Spec: clusterv1.LoadBalancerSpec{
 		Endpoint:          &f.endpoint,
 		InfrastructureRef: &clusterv1.ObjectReference{APIGroup: api.GroupVersion.Group, Kind: "FooLoadBalancer", Name: name},
 		Selector:          &metav1.LabelSelector{MatchLabels: in.Labels},
@@ -68,16 +69,12 @@ func (h *hub) newFront(t *testing.T, control, name string, n byte, delay time.Du
 func (f *front) set(s balancer.Settings) {
 	f.t.Helper()
 	b, err := json.Marshal(s)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	kubetest.Must(f.t, err)
 	// A new cloud takes a moment to listen; and at the end of a test its own context has ended.
 	var last error
 	for until := time.Now().Add(patience); time.Now().Before(until); <-time.After(20 * time.Millisecond) {
 		req, err := http.NewRequest(http.MethodPut, f.control, bytes.NewReader(b))
-		if err != nil {
-			f.t.Fatal(err)
-		}
+		kubetest.Must(f.t, err)
 		resp, err := http.DefaultClient.Do(req)
 		if last = err; err == nil {
 			resp.Body.Close()
@@ -93,8 +90,8 @@ func (f *front) set(s balancer.Settings) {
 // add has a machine serve, and be a target.
 func (f *front) add(n byte) {
 	f.t.Helper()
-	a := f.host(n).String()
-	f.machines[a] = serve(f.t, f.host(n))
+	a := f.Address(n).String()
+	f.machines[a] = serve(f.t, f.Address(n))
 	f.group.Spec.Targets = append(f.group.Spec.Targets, v1alpha1.Target{Name: a, UID: a, Addresses: []string{a}})
 }
 
@@ -102,7 +99,7 @@ func (f *front) add(n byte) {
 func (f *front) write(how func(*v1alpha1.TargetGroup)) {
 	f.t.Helper()
 	targets := f.group.Spec.Targets
-	change(f.t, f.hub, f.group, func(g *v1alpha1.TargetGroup) {
+	kubetest.Update(f.t, f.API, f.group, func(g *v1alpha1.TargetGroup) {
 		g.Spec.Targets = targets
 		how(g)
 	})
@@ -113,7 +110,7 @@ func (f *front) drains(n byte) {
 	f.t.Helper()
 	f.write(func(g *v1alpha1.TargetGroup) {
 		for i := range g.Spec.Targets {
-			if g.Spec.Targets[i].Name == f.host(n).String() {
+			if g.Spec.Targets[i].Name == f.Address(n).String() {
 				g.Spec.Targets[i].State = v1alpha1.TargetDraining
 			}
 		}
@@ -123,8 +120,8 @@ func (f *front) drains(n byte) {
 // is waits until a machine is in a state.
 func (f *front) is(n byte, want string) {
 	f.t.Helper()
-	machine := f.host(n).String()
-	wait(f.t, f.hub, f.foo, machine+" to be "+want, func(o *api.FooLoadBalancer) error {
+	machine := f.Address(n).String()
+	kubetest.Wait(f.t, f.API, f.foo, machine+" to be "+want, func(o *api.FooLoadBalancer) error {
 		for _, x := range o.Status.Targets {
 			if x.Name == machine && x.State == want {
 				return nil
@@ -140,7 +137,7 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	f := h.newFront(t, control, "drain", 197, 100*time.Millisecond, 250, 251)
 	id := f.foo.Spec.ID
 	open := map[string]net.Conn{} // one through each machine
-	kubetest.Eventually(t, patience, "a connection through each machine", func(context.Context) error {
+	poll.Eventually(t, patience, "a connection through each machine", func(context.Context) error {
 		c, who, err := hold(f.endpoint)
 		if err != nil {
 			return err
@@ -155,7 +152,7 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 		}
 		return nil
 	})
-	leaving := h.host(250).String()
+	leaving := h.Address(250).String()
 	stop := connect(t, f.endpoint)
 	f.drains(250)
 	f.is(250, "removing")
@@ -165,8 +162,8 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	} {
 		f.set(balancer.Settings{ApplyDelay: "100ms", Faults: faults})
 		if faults["Get"] != "" {
-			wait(t, h, f.foo, "to be degraded", func(o *api.FooLoadBalancer) error {
-				return errors.Join(is(o.Status.Conditions, "Degraded", metav1.ConditionTrue, "ProviderError"), is(o.Status.Conditions, "Ready", metav1.ConditionTrue, "AsExpected"))
+			kubetest.Wait(t, h.API, f.foo, "to be degraded", func(o *api.FooLoadBalancer) error {
+				return errors.Join(kubetest.CheckCondition(o.Status.Conditions, "Degraded", metav1.ConditionTrue, "ProviderError"), kubetest.CheckCondition(o.Status.Conditions, "Ready", metav1.ConditionTrue, "AsExpected"))
 			})
 		}
 		if err := echo(open[leaving]); err != nil {
@@ -174,22 +171,18 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 		}
 	}
 	f.set(balancer.Settings{ApplyDelay: "100ms"})
-	wait(t, h, f.foo, "to be well, and draining", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, f.foo, "to be well, and draining", func(o *api.FooLoadBalancer) error {
 		for _, x := range o.Status.Targets {
 			if x.Name == leaving && x.State != "removing" {
 				return fmt.Errorf("it is %s, with a connection open", x.State)
 			}
 		}
-		return is(o.Status.Conditions, "Degraded", metav1.ConditionFalse, "AsExpected")
+		return kubetest.CheckCondition(o.Status.Conditions, "Degraded", metav1.ConditionFalse, "AsExpected")
 	})
-	if err := errors.Join(echo(open[leaving]), open[leaving].Close()); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, errors.Join(echo(open[leaving]), open[leaving].Close()))
 	f.is(250, "removed")
-	if err := f.machines[leaving].Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := echo(open[h.host(251).String()]); err != nil {
+	kubetest.Must(t, f.machines[leaving].Close())
+	if err := echo(open[h.Address(251).String()]); err != nil {
 		t.Errorf("the other machine's connection: %v", err)
 	}
 	good, bad := stop()
@@ -204,9 +197,7 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 // kill ends the controller without a word, and starts it anew.
 func kill(t *testing.T, controller *testkit.Process) {
 	t.Helper()
-	if err := errors.Join(controller.Kill(), controller.Start()); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, errors.Join(controller.Kill(), controller.Start()))
 }
 
 // serve tells each connection its address, and echoes.
@@ -218,9 +209,7 @@ func serve(t *testing.T, a netip.Addr) net.Listener {
 func serveAt(t *testing.T, at netip.AddrPort) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", at.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	t.Cleanup(func() { l.Close() }) // again, maybe
 	go func() {
 		for {

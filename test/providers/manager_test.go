@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/examples/foo-provider/api"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -68,12 +69,12 @@ func prod(namespace string) *unstructured.Unstructured {
 // says waits for conditions of a LoadBalancer, each as Type=Status/Reason.
 func says(t *testing.T, h *hub, l *clusterv1.LoadBalancer, wants ...string) {
 	t.Helper()
-	wait(t, h, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(t, h.API, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
 		var wrong []error
 		for _, want := range wants {
 			kind, rest, _ := strings.Cut(want, "=")
 			status, reason, _ := strings.Cut(rest, "/")
-			wrong = append(wrong, is(l.Status.Conditions, kind, metav1.ConditionStatus(status), reason))
+			wrong = append(wrong, kubetest.CheckCondition(l.Status.Conditions, kind, metav1.ConditionStatus(status), reason))
 		}
 		return errors.Join(wrong...)
 	})
@@ -89,13 +90,13 @@ func message(l *clusterv1.LoadBalancer, kind string) string {
 // unserved: each thing that can be missing or wrong has its reason, and what comes late is seen.
 func unserved(t *testing.T, h *hub) {
 	const name = "unserved"
-	h.namespace(t, name)
+	h.Create(t, kubetest.Namespace(name))
 	other := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: "other"}}
-	h.create(t, other)
+	h.Create(t, other)
 	owned := fooLB(name, "owned")
 	owned.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(other, corev1.SchemeGroupVersion.WithKind("ConfigMap"))}
 	taken := fooLB(name, "taken")
-	h.create(t, fooClass(name), owned, taken)
+	h.Create(t, fooClass(name), owned, taken)
 	for l, want := range map[string]struct {
 		spec   func(*clusterv1.LoadBalancerSpec)
 		reason string
@@ -111,11 +112,11 @@ func unserved(t *testing.T, h *hub) {
 		}, "Invalid"},
 	} {
 		o := lbOf(name, l, want.spec)
-		h.create(t, o)
+		h.Create(t, o)
 		says(t, h, o, "Ready=False/"+want.reason)
 		t.Logf("%s: %s", l, message(o, "Ready"))
 	}
-	h.create(t, fooLB(name, "missing"), fooTemplate(name))
+	h.Create(t, fooLB(name, "missing"), fooTemplate(name))
 	for _, l := range []string{"object", "template"} {
 		says(t, h, lbOf(name, l, func(*clusterv1.LoadBalancerSpec) {}), "Ready=True/Ready", "LBExists=True/AsExpected", "Degraded=True/NoTargets")
 	}
@@ -123,16 +124,16 @@ func unserved(t *testing.T, h *hub) {
 	cluster := prod(name)
 	cluster.Object["spec"].(map[string]any)["controlPlaneEndpoint"] = map[string]any{"host": "api.example.com", "port": int64(6443)}
 	mine := fooLB(name, "mine")
-	mine.Spec.Endpoint = &clusterv1.Endpoint{Host: h.host(195).String(), Port: 7443}
+	mine.Spec.Endpoint = &clusterv1.Endpoint{Host: h.Address(195).String(), Port: 7443}
 	l := lbOf(name, "clusters", refersTo("FooLoadBalancer", "mine"))
 	l.Spec.ClusterName = "prod"
-	h.create(t, cluster, mine, l)
+	h.Create(t, cluster, mine, l)
 	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
 	if l.Spec.Endpoint != nil {
 		t.Errorf("its Cluster has another endpoint, and it got %+v of its object", l.Spec.Endpoint)
 	}
 	o := fooLB(name, "taken")
-	wait(t, h, o, "left alone", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, o, "left alone", func(o *api.FooLoadBalancer) error {
 		if len(o.OwnerReferences) > 0 {
 			return fmt.Errorf("it has the owners %v", o.OwnerReferences)
 		}
@@ -143,20 +144,18 @@ func unserved(t *testing.T, h *hub) {
 // byClass tells the life of a LoadBalancer whose class makes a FooLoadBalancer.
 func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	const name = "classy"
-	h.namespace(t, name)
+	h.Create(t, kubetest.Namespace(name))
 	f := &front{hub: h, t: t, control: control}
-	machine := h.host(247)
+	machine := h.Address(247)
 	stop := serve(t, machine)
 	defer stop.Close()
 	group := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}}
 	group.Spec.Targets = []v1alpha1.Target{{Name: "m", UID: "m", Addresses: []string{machine.String()}}}
-	if err := controller.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, controller.Kill())
 	l := lbOf(name, name, func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name })
-	h.create(t, fooTemplate(name), fooClass(name), group, l)
+	h.Create(t, fooTemplate(name), fooClass(name), group, l)
 	o := fooLB(name, name)
-	wait(t, h, o, "made from the template", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, o, "made from the template", func(o *api.FooLoadBalancer) error {
 		if o.Spec.MaxConnections != 100 || o.Labels["tier"] != "small" || !metav1.IsControlledBy(o, l) {
 			return fmt.Errorf("it has %+v, %v, %v", o.Spec, o.Labels, o.OwnerReferences)
 		}
@@ -167,12 +166,10 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		t.Errorf("nobody answers, and it says %q", m)
 	}
 	kill(t, h.manager)
-	if err := controller.Start(); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, controller.Start())
 	says(t, h, l, "Ready=True/Ready", "Programmed=True/Programmed", "AddressGranted=True/AddressGranted", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected",
 		"DNSResolvable=True/AsExpected", "Degraded=False/AsExpected")
-	wait(t, h, o, "have an endpoint", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, o, "have an endpoint", func(o *api.FooLoadBalancer) error {
 		if o.Spec.Endpoint == nil || o.Spec.Endpoint.Host == "" {
 			return errors.New("it has none")
 		}
@@ -184,7 +181,7 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 	f.endpoint, f.foo = *o.Spec.Endpoint, o
 	for _, one := range []func(){func() {}, func() { kill(t, h.manager) }, func() { kill(t, controller) }} {
 		one()
-		wait(t, h, o, "have its member", func(o *api.FooLoadBalancer) error {
+		kubetest.Wait(t, h.API, o, "have its member", func(o *api.FooLoadBalancer) error {
 			c, _, err := hold(f.endpoint)
 			if err == nil {
 				err = errors.Join(echo(c), c.Close())
@@ -193,10 +190,8 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		})
 	}
 	f.set(balancer.Settings{ApplyDelay: "0s", Faults: map[string]balancer.Fault{"Delete": balancer.Fails}})
-	if err := h.api.Delete(t.Context(), l); err != nil {
-		t.Fatal(err)
-	}
-	wait(t, h, o, "being deleted", func(o *api.FooLoadBalancer) error {
+	h.Delete(t, l)
+	kubetest.Wait(t, h.API, o, "being deleted", func(o *api.FooLoadBalancer) error {
 		if o.DeletionTimestamp == nil {
 			return errors.New("it isn't")
 		}
@@ -206,13 +201,11 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 	kill(t, controller)
 	says(t, h, l, "Ready=False/Deleting")
 	f.set(balancer.Settings{ApplyDelay: "0s"})
-	h.gone(t, l)
-	h.gone(t, o)
+	h.WaitDeleted(t, l)
+	h.WaitDeleted(t, o)
 	// A change costs a handful of writes: what waits doesn't go round and round.
-	all, _, err := h.control.Writes(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	all, _, err := h.Writes(0)
+	kubetest.Must(t, err)
 	writes := 0
 	for _, w := range all {
 		if w.Namespace == name && strings.HasSuffix(w.User, ":fairlead-manager") {
@@ -227,66 +220,62 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 // byReference tells the life of a LoadBalancer that refers to a FooLoadBalancer.
 func byReference(t *testing.T, h *hub) {
 	const name = "referred"
-	h.namespace(t, name)
-	at := &clusterv1.Endpoint{Host: h.host(196).String(), Port: 7443}
+	h.Create(t, kubetest.Namespace(name))
+	at := &clusterv1.Endpoint{Host: h.Address(196).String(), Port: 7443}
 	l := lbOf(name, name, func(s *clusterv1.LoadBalancerSpec) {
 		refersTo("FooLoadBalancer", "mine")(s)
 		s.Endpoint = at
 	})
 	first, second := fooLB(name, "mine"), fooLB(name, "next")
-	h.create(t, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}}, first, second, l)
+	h.Create(t, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}}, first, second, l)
 	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
-	wait(t, h, first, "told, and owned", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, first, "told, and owned", func(o *api.FooLoadBalancer) error {
 		if _, moves := o.Labels["clusterctl.cluster.x-k8s.io/move"]; !moves || o.Spec.Endpoint == nil || *o.Spec.Endpoint != *at || !metav1.IsControlledBy(o, l) {
 			return fmt.Errorf("it has %+v, %v, %v", o.Spec, o.Labels, o.OwnerReferences)
 		}
 		return nil
 	})
-	change(t, h, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint.Port = 8443 })
+	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint.Port = 8443 })
 	says(t, h, l, "Programmed=False/EndpointDiffers", "Ready=False/EndpointDiffers", "AddressGranted=True/AddressGranted", "LBMatchesConfig=False/EndpointDiffers")
 	t.Log(message(l, "Ready"))
-	change(t, h, l, func(l *clusterv1.LoadBalancer) {
+	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Endpoint, l.Spec.InfrastructureRef.Name = nil, "next"
 	})
-	wait(t, h, second, "owned in the first's place", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, second, "owned in the first's place", func(o *api.FooLoadBalancer) error {
 		if !metav1.IsControlledBy(o, l) || o.Spec.ID == "" {
 			return fmt.Errorf("it has %+v, %v", o.Spec, o.OwnerReferences)
 		}
 		return nil
 	})
-	wait(t, h, first, "a person's again, and there outside", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, first, "a person's again, and there outside", func(o *api.FooLoadBalancer) error {
 		if len(o.OwnerReferences) > 0 || o.DeletionTimestamp != nil || o.Spec.ID == "" {
 			return fmt.Errorf("it has %+v, %v", o.Spec, o.OwnerReferences)
 		}
 		return nil
 	})
-	wait(t, h, l, "served by the second", func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(t, h.API, l, "served by the second", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.Endpoint == nil || *l.Spec.Endpoint != *second.Spec.Endpoint {
 			return fmt.Errorf("its endpoint is %+v", l.Spec.Endpoint)
 		}
-		return is(l.Status.Conditions, "Ready", metav1.ConditionTrue, "Ready")
+		return kubetest.CheckCondition(l.Status.Conditions, "Ready", metav1.ConditionTrue, "Ready")
 	})
-	change(t, h, l, func(l *clusterv1.LoadBalancer) {
+	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) {
 		metav1.SetMetaDataAnnotation(&l.ObjectMeta, "cluster.x-k8s.io/paused", "")
 	})
-	if err := h.api.Delete(t.Context(), l); err != nil {
-		t.Fatal(err)
-	}
+	h.Delete(t, l)
 	says(t, h, l, "Ready=False/Deleting")
 	if m := message(l, "Ready"); !strings.Contains(m, "paused") {
 		t.Errorf("it is paused, and says %q", m)
 	}
-	wait(t, h, second, "left alone by the pause", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, second, "left alone by the pause", func(o *api.FooLoadBalancer) error {
 		if o.DeletionTimestamp != nil {
 			return errors.New("it is being deleted")
 		}
 		return nil
 	})
-	change(t, h, l, func(l *clusterv1.LoadBalancer) { delete(l.Annotations, "cluster.x-k8s.io/paused") })
-	h.gone(t, l)
-	h.gone(t, second)
-	if err := h.api.Delete(t.Context(), first); err != nil {
-		t.Fatal(err)
-	}
-	h.gone(t, first)
+	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) { delete(l.Annotations, "cluster.x-k8s.io/paused") })
+	h.WaitDeleted(t, l)
+	h.WaitDeleted(t, second)
+	h.Delete(t, first)
+	h.WaitDeleted(t, first)
 }

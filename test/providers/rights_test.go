@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,7 +40,7 @@ var rarely = map[string]bool{"patch events.k8s.io/events": true, "patch /secrets
 
 // rights asks the API server of each kind that it serves whether a provider may write it, and tries some of it.
 func rights(t *testing.T, h *hub) {
-	h.namespace(t, "rights")
+	h.Create(t, kubetest.Namespace("rights"))
 	there := map[string]*unstructured.Unstructured{}
 	for kind, spec := range map[string]map[string]any{
 		"cluster.x-k8s.io/v1beta1 LoadBalancer": {}, "fairlead.dev/v1alpha1 TargetGroup": {},
@@ -51,19 +52,15 @@ func rights(t *testing.T, h *hub) {
 		u.SetKind(name)
 		u.SetNamespace("rights")
 		u.SetName("x")
-		h.create(t, u)
+		h.Create(t, u)
 		there[kind] = u
 	}
 	for name, file := range map[string]string{"foo-provider": h.foo, "fks-provider": h.fks} {
 		cfg, err := clientcmd.BuildConfigFromFlags("", file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		cfg.QPS, cfg.Burst = -1, -1
 		c, err := kubernetes.NewForConfig(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		_, lists, err := c.Discovery().ServerGroupsAndResources()
 		if err != nil && !discovery.IsGroupDiscoveryFailedError(err) {
 			t.Fatal(err)
@@ -89,9 +86,7 @@ func rights(t *testing.T, h *hub) {
 			t.Errorf("%s may\n%s\nand should\n%s", name, strings.Join(got, "\n"), strings.Join(writes[name], "\n"))
 		}
 		theirs, err := client.New(cfg, client.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		for kind, u := range there {
 			for how, write := range map[string]func(*unstructured.Unstructured) error{
 				"update": func(u *unstructured.Unstructured) error { return theirs.Update(t.Context(), u) },
@@ -117,19 +112,15 @@ func may(t *testing.T, c kubernetes.Interface, verb, group, resource string) boo
 			Namespace: "rights", Verb: verb, Group: group, Resource: resource, Subresource: subresource,
 		}},
 	}, metav1.CreateOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return review.Status.Allowed
 }
 
 // onlyTheirOwn: in all stories together the providers were denied nothing, and wrote what they are to write alone.
 func onlyTheirOwn(t *testing.T, h *hub) {
 	t.Helper()
-	all, _, err := h.control.Writes(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	all, _, err := h.Writes(0)
+	kubetest.Must(t, err)
 	used := map[string]map[string]bool{"foo-provider": {}, "fks-provider": {}}
 	for _, w := range all {
 		name := w.User[strings.LastIndex(w.User, ":")+1:]

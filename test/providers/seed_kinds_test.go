@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/examples/foo-provider/foo"
 	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/provider/webhook"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -35,18 +36,14 @@ import (
 func (h *hub) like(t *testing.T, kind string) {
 	t.Helper()
 	b, err := fooconfig.Manifests.ReadFile("infrastructure.cluster.x-k8s.io_fooloadbalancers.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	crd, plural := &unstructured.Unstructured{}, strings.ToLower(kind)+"s"
-	if err := yaml.Unmarshal(b, &crd.Object); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, yaml.Unmarshal(b, &crd.Object))
 	crd.SetName(plural + "." + api.GroupVersion.Group)
 	spec := crd.Object["spec"].(map[string]any)
 	spec["names"] = map[string]any{"kind": kind, "listKind": kind + "List", "plural": plural, "singular": strings.ToLower(kind)}
 	h.define(t, takesAnything(t, crd))
-	if err := testkit.Create(t.Context(), h.control.RESTConfig(), fstest.MapFS{"role.yaml": {Data: []byte(fmt.Sprintf(`
+	if err := testkit.Create(t.Context(), h.RESTConfig(), fstest.MapFS{"role.yaml": {Data: []byte(fmt.Sprintf(`
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: %[1]s, labels: {fairlead.dev/aggregate-to-manager: "true"}}
@@ -57,22 +54,18 @@ rules: [{apiGroups: [%[2]s], resources: [%[1]s], verbs: [get, list, watch, creat
 	scheme.AddKnownTypeWithName(api.GroupVersion.WithKind(kind), &api.FooLoadBalancer{})
 	scheme.AddKnownTypeWithName(api.GroupVersion.WithKind(kind+"List"), &api.FooLoadBalancerList{})
 	metav1.AddToGroupVersion(scheme, api.GroupVersion)
-	cfg := h.control.RESTConfig()
+	cfg := h.RESTConfig()
 	cfg.QPS, cfg.Burst = -1, -1
 	mgr, err := ctrl.NewManager(cfg, ctrl.Options{
 		Scheme: scheme, Metrics: server.Options{BindAddress: "0"}, Controller: config.Controller{SkipNameValidation: new(true)}, // the test may run again
 	})
-	if err := errors.Join(err, provider.AddToScheme(scheme)); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, errors.Join(err, provider.AddToScheme(scheme)))
 	o := foo.Options(nil)
 	if o.Provider, err = webhook.New(webhook.Options{URL: "http://" + h.at(198, 9090)}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	if err := provider.Setup(ctx, mgr, o); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, provider.Setup(ctx, mgr, o))
 	ended := make(chan error, 1)
 	go func() { ended <- mgr.Start(ctx) }()
 	t.Cleanup(func() {
@@ -87,7 +80,7 @@ rules: [{apiGroups: [%[2]s], resources: [%[1]s], verbs: [get, list, watch, creat
 // example. The endpoint that the Cluster has is the LoadBalancer's, goes down to the provider before anything is outside, and stays.
 func printedTypes(t *testing.T, h *hub) {
 	const name = "new-types"
-	h.namespace(t, name)
+	h.Create(t, kubetest.Namespace(name))
 	given := clusterv1.Endpoint{Host: "test.example.com", Port: 443}
 	all := slices.Concat(h.printed(t, name, "cluster"), h.printed(t, name, "control-plane"), h.printed(t, name, "new-types"))
 	object := &unstructured.Unstructured{}
@@ -95,7 +88,7 @@ func printedTypes(t *testing.T, h *hub) {
 	object.SetKind("AWSNetworkLoadBalancer")
 	object.SetNamespace(name)
 	object.SetName("my-cluster-control-plane-nlb")
-	h.create(t, object)
+	h.Create(t, object)
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: printedBalancer}}
 	machine := h.newMachine(t, name, "my-cluster", "a", 240)
 	says(t, h, l, "Ready=True/Ready", "EndpointPublished=True/Published", "LBExists=True/AsExpected")
@@ -115,18 +108,18 @@ func printedTypes(t *testing.T, h *hub) {
 // are the Machines', and the address that the hub's implementation gives it, whose part the test plays, is the Cluster's endpoint.
 func printedMachineService(t *testing.T, h *hub) {
 	const name = "machine-service"
-	h.namespace(t, name)
-	h.create(t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "hub-service"}, Spec: v1alpha1.LoadBalancerClassSpec{
+	h.Create(t, kubetest.Namespace(name))
+	h.Create(t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "hub-service"}, Spec: v1alpha1.LoadBalancerClassSpec{
 		Service: &v1alpha1.ClassService{Type: string(corev1.ServiceTypeLoadBalancer)},
 	}})
 	all := slices.Concat(h.printed(t, name, "machine-service"), h.printed(t, name, "machine-service-cluster"))
 	machine := h.newMachine(t, name, "my-app", "a", 240)
-	wait(t, h, machine, "given an address outside of this host", func(m *unstructured.Unstructured) error {
+	kubetest.Wait(t, h.API, machine, "given an address outside of this host", func(m *unstructured.Unstructured) error {
 		m.Object["status"] = map[string]any{"addresses": []any{map[string]any{"type": "InternalIP", "address": "10.0.0.1"}}}
-		return h.api.Status().Update(t.Context(), m)
+		return h.API.Status().Update(t.Context(), m)
 	})
 	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: "control-plane-lb"}}
-	wait(t, h, s, "made as it is printed", func(s *corev1.Service) error {
+	kubetest.Wait(t, h.API, s, "made as it is printed", func(s *corev1.Service) error {
 		if p := s.Spec.Ports; s.Spec.Type != corev1.ServiceTypeLoadBalancer || len(s.Spec.Selector) > 0 || len(p) != 1 || p[0].Port != 443 || p[0].TargetPort.IntValue() != 6443 || p[0].Protocol != corev1.ProtocolTCP {
 			return fmt.Errorf("it is %+v", s.Spec)
 		}
@@ -135,18 +128,16 @@ func printedMachineService(t *testing.T, h *hub) {
 		}
 		return nil
 	})
-	wait(t, h, s, "to have an address", func(s *corev1.Service) error {
+	kubetest.Wait(t, h.API, s, "to have an address", func(s *corev1.Service) error {
 		s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.77"}}
-		return h.api.Status().Update(t.Context(), s)
+		return h.API.Status().Update(t.Context(), s)
 	})
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: "control-plane-lb"}}
 	says(t, h, l, "Ready=True/Ready", "EndpointPublished=True/Published")
 	h.areActive(t, l, machine)
 	h.hasEndpoint(t, of(t, "Cluster", all), "controlPlaneEndpoint", clusterv1.Endpoint{Host: "192.0.2.77", Port: 443})
 	endpoints := &discoveryv1.EndpointSliceList{}
-	if err := h.api.List(t.Context(), endpoints, client.InNamespace(name), client.MatchingLabels{discoveryv1.LabelServiceName: s.Name}); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, h.API.List(t.Context(), endpoints, client.InNamespace(name), client.MatchingLabels{discoveryv1.LabelServiceName: s.Name}))
 	if len(endpoints.Items) != 1 || len(endpoints.Items[0].Endpoints) != 1 || endpoints.Items[0].Endpoints[0].Addresses[0] != "10.0.0.1" || *endpoints.Items[0].Ports[0].Port != 6443 {
 		t.Errorf("its endpoints are %+v", endpoints.Items)
 	}
@@ -156,19 +147,19 @@ func printedMachineService(t *testing.T, h *hub) {
 // printedEndpoints: each of the two ClusterEndpoints surfaces on its Cluster.
 func printedEndpoints(t *testing.T, h *hub) {
 	const name = "endpoints"
-	h.namespace(t, name)
+	h.Create(t, kubetest.Namespace(name))
 	for file, cluster := range map[string]string{"endpoint-name": "my-cluster", "endpoint-address": "my-cluster-2"} {
 		c := prod(name)
 		c.SetName(cluster)
-		h.create(t, c)
+		h.Create(t, c)
 		e := h.printed(t, name, file)[0]
 		host, _, err := unstructured.NestedString(e.Object, "spec", "host")
 		if err != nil || host == "" {
 			t.Fatalf("%s has the host %q, %v", file, host, err)
 		}
 		h.hasEndpoint(t, c, "controlPlaneEndpoint", clusterv1.Endpoint{Host: host, Port: 1234})
-		wait(t, h, &clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: e.GetName()}}, "surfaced", func(e *clusterv1.ClusterEndpoint) error {
-			return is(e.Status.Conditions, clusterv1.ConditionSurfaced, metav1.ConditionTrue, clusterv1.ReasonSurfaced)
+		kubetest.Wait(t, h.API, &clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: e.GetName()}}, "surfaced", func(e *clusterv1.ClusterEndpoint) error {
+			return kubetest.CheckCondition(e.Status.Conditions, clusterv1.ConditionSurfaced, metav1.ConditionTrue, clusterv1.ReasonSurfaced)
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -26,19 +27,17 @@ import (
 func (h *hub) ownTenant(t *testing.T) {
 	t.Helper()
 	const name = "own"
-	if err := rbac.InstallTenant(t.Context(), h.control.RESTConfig()); err != nil {
-		t.Fatal(err)
-	}
-	kubetest.StartNodes(t, h.control, "node-1")
-	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{h.control.Subnet().String()}}}
-	h.create(t, tenant,
+	h.Install(t, rbac.InstallTenant)
+	kubetest.StartNodes(t, h.ControlPlane, "node-1")
+	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{h.Subnet().String()}}}
+	h.Create(t, tenant,
 		&v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "reserved"}, Spec: v1alpha1.AddressPoolSpec{Ranges: []string{"192.0.2.20-192.0.2.22", "192.0.2.10/32", "192.0.2.138/32"}, Requestable: true}},
 		&v1alpha1.LoadBalancerClass{
 			ObjectMeta: metav1.ObjectMeta{Name: "edge", Annotations: map[string]string{v1alpha1.AnnotationDefaultClass: "true"}},
 			Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: []string{"reserved"}},
 		},
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: "edge-1"}})
-	wait(t, h, tenant, "ready", func(o *v1alpha1.Tenant) error {
+	kubetest.Wait(t, h.API, tenant, "ready", func(o *v1alpha1.Tenant) error {
 		if !meta.IsStatusConditionTrue(o.Status.Conditions, "Ready") {
 			return fmt.Errorf("it has %+v", o.Status.Conditions)
 		}
@@ -46,12 +45,12 @@ func (h *hub) ownTenant(t *testing.T) {
 	})
 	fairlead := h.manager.Command().Path
 	kubetest.StartProcess(t, testkit.Command{Name: "proxy", Path: fairlead, Args: []string{
-		"proxy", "--name=edge-1", "--pool=edge", "--kubeconfig=" + h.kubeconfig(t, v1alpha1.ProxyNamespace, "edge-1"),
-		"--bind-as=192.0.2.0/24=" + netip.PrefixFrom(h.host(0), 24).String(),
+		"proxy", "--name=edge-1", "--pool=edge", "--kubeconfig=" + h.KubeconfigFor(t, v1alpha1.ProxyNamespace, "edge-1"),
+		"--bind-as=192.0.2.0/24=" + netip.PrefixFrom(h.Address(0), 24).String(),
 	}})
 	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: fairlead, Args: []string{
-		"agent", "--kubeconfig=" + h.kubeconfig(t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount),
-		"--hub-kubeconfig=" + h.kubeconfig(t, name, v1alpha1.AgentServiceAccount), "--hub-namespace=" + name,
+		"agent", "--kubeconfig=" + h.KubeconfigFor(t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount),
+		"--hub-kubeconfig=" + h.KubeconfigFor(t, name, v1alpha1.AgentServiceAccount), "--hub-namespace=" + name,
 	}})
 }
 
@@ -59,8 +58,8 @@ func (h *hub) ownTenant(t *testing.T) {
 func printedServices(t *testing.T, h *hub) {
 	h.ownTenant(t)
 	for namespace, app := range map[string]string{"openshift-kube-apiserver": "kube-apiserver", "openshift-machine-config-operator": "machine-config-server"} {
-		h.namespace(t, namespace)
-		h.create(t, &corev1.Pod{
+		h.Create(t, kubetest.Namespace(namespace))
+		h.Create(t, &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: app, Labels: map[string]string{"app": app}},
 			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "echo", Image: "hollow"}}},
 		})
@@ -79,10 +78,8 @@ func printedServices(t *testing.T, h *hub) {
 			}
 		}
 		for _, u := range all {
-			if err := h.api.Delete(t.Context(), u); err != nil {
-				t.Fatal(err)
-			}
-			h.gone(t, u)
+			h.Delete(t, u)
+			h.WaitDeleted(t, u)
 		}
 	}
 }
@@ -91,7 +88,7 @@ func printedServices(t *testing.T, h *hub) {
 func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want string) {
 	t.Helper()
 	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: u.GetNamespace(), Name: u.GetName()}}
-	wait(t, h, s, "to be served at "+want, func(s *corev1.Service) error {
+	kubetest.Wait(t, h.API, s, "to be served at "+want, func(s *corev1.Service) error {
 		in := s.Status.LoadBalancer.Ingress
 		if len(in) != 1 || want != "" && in[0].IP != want {
 			return fmt.Errorf("it has %+v, and the conditions %+v", in, s.Status.Conditions)
@@ -102,7 +99,7 @@ func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want string) 
 		return
 	}
 	a := netip.MustParseAddr(s.Status.LoadBalancer.Ingress[0].IP).As4()
-	kubetest.Eventually(t, patience, "a Pod to answer for Service "+s.Name, func(ctx context.Context) error {
+	poll.Eventually(t, patience, "a Pod to answer for Service "+s.Name, func(ctx context.Context) error {
 		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.at(a[3], int(s.Spec.Ports[0].Port)), nil)
 		if err != nil {
 			return err

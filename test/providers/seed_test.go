@@ -17,6 +17,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/examples/foo-provider/balancer"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -35,22 +36,18 @@ const (
 func seeds(t *testing.T, h *hub, cloud string) {
 	f := &front{hub: h, t: t, control: cloud}
 	f.set(balancer.Settings{ApplyDelay: "0s"})
-	h.define(t, clusterAPICRD(t, "kubeadmcontrolplanes"))
+	h.define(t, kubetest.ClusterAPICRD(t, "kubeadmcontrolplanes"))
 	for _, kind := range []string{"awsclusters", "vsphereclusters"} {
 		b, err := os.ReadFile(filepath.Join(moduleRoot, "internal", "endpoint", "testdata", "infraclusters", "infrastructure.cluster.x-k8s.io_"+kind+".yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, err)
 		u := &unstructured.Unstructured{}
-		if err := yaml.Unmarshal(b, &u.Object); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, yaml.Unmarshal(b, &u.Object))
 		h.define(t, takesAnything(t, u))
 	}
 	h.like(t, "AWSELBClassicLoadBalancer")
 	h.like(t, "AWSNetworkLoadBalancer")
 	for _, n := range []byte{240, 241} {
-		defer serveAt(t, netip.AddrPortFrom(h.host(n), 6443)).Close()
+		defer serveAt(t, netip.AddrPortFrom(h.Address(n), 6443)).Close()
 	}
 	for _, story := range []struct {
 		name string
@@ -72,29 +69,19 @@ func seeds(t *testing.T, h *hub, cloud string) {
 func (h *hub) define(t *testing.T, definition *unstructured.Unstructured) {
 	t.Helper()
 	b, err := definition.MarshalJSON()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := testkit.Create(t.Context(), h.control.RESTConfig(), fstest.MapFS{"crd.yaml": {Data: b}}); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
+	kubetest.Must(t, testkit.Create(t.Context(), h.RESTConfig(), fstest.MapFS{"crd.yaml": {Data: b}}))
 }
 
 // takesAnything keeps fields of spec that a kind's schema doesn't name.
 func takesAnything(t *testing.T, definition *unstructured.Unstructured) *unstructured.Unstructured {
 	t.Helper()
 	versions, _, err := unstructured.NestedSlice(definition.Object, "spec", "versions")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for _, v := range versions {
-		if err := unstructured.SetNestedField(v.(map[string]any), true, "schema", "openAPIV3Schema", "properties", "spec", "x-kubernetes-preserve-unknown-fields"); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, unstructured.SetNestedField(v.(map[string]any), true, "schema", "openAPIV3Schema", "properties", "spec", "x-kubernetes-preserve-unknown-fields"))
 	}
-	if err := unstructured.SetNestedSlice(definition.Object, versions, "spec", "versions"); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, unstructured.SetNestedSlice(definition.Object, versions, "spec", "versions"))
 	return definition
 }
 
@@ -102,9 +89,7 @@ func takesAnything(t *testing.T, definition *unstructured.Unstructured) *unstruc
 func (h *hub) printed(t *testing.T, namespace, file string) []*unstructured.Unstructured {
 	t.Helper()
 	_, repaired, err := testkit.Printed(moduleRoot, file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	var all []*unstructured.Unstructured
 	for part := range strings.SplitSeq(strings.TrimPrefix(repaired, "---\n"), "---\n") {
 		u := &unstructured.Unstructured{}
@@ -114,7 +99,7 @@ func (h *hub) printed(t *testing.T, namespace, file string) []*unstructured.Unst
 		if u.GetNamespace() == "" {
 			u.SetNamespace(namespace)
 		}
-		if err := client.WithFieldValidation(h.api, metav1.FieldValidationStrict).Create(t.Context(), u); err != nil {
+		if err := client.WithFieldValidation(h.API, metav1.FieldValidationStrict).Create(t.Context(), u); err != nil {
 			t.Fatalf("%s: creating %s %s: %v", file, u.GetKind(), u.GetName(), err)
 		}
 		all = append(all, u)
@@ -136,17 +121,13 @@ func of(t *testing.T, kind string, all []*unstructured.Unstructured) *unstructur
 func (h *hub) remove(t *testing.T, machines []*unstructured.Unstructured, all ...client.Object) {
 	t.Helper()
 	for _, o := range all {
-		if err := client.IgnoreNotFound(h.api.Delete(t.Context(), o)); err != nil {
-			t.Fatal(err)
-		}
-		h.gone(t, o)
+		kubetest.Must(t, client.IgnoreNotFound(h.API.Delete(t.Context(), o)))
+		h.WaitDeleted(t, o)
 	}
 	for _, m := range machines {
-		change(t, h, m, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
-		if err := client.IgnoreNotFound(h.api.Delete(t.Context(), m)); err != nil {
-			t.Fatal(err)
-		}
-		h.gone(t, m)
+		kubetest.Update(t, h.API, m, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
+		kubetest.Must(t, client.IgnoreNotFound(h.API.Delete(t.Context(), m)))
+		h.WaitDeleted(t, m)
 	}
 }
 
@@ -163,7 +144,7 @@ func endpointOf(u *unstructured.Unstructured, field string) (clusterv1.Endpoint,
 // hasEndpoint waits until an object has that one.
 func (h *hub) hasEndpoint(t *testing.T, u *unstructured.Unstructured, field string, want clusterv1.Endpoint) {
 	t.Helper()
-	wait(t, h, u, fmt.Sprintf("to have %s %s:%d", field, want.Host, want.Port), func(u *unstructured.Unstructured) error {
+	kubetest.Wait(t, h.API, u, fmt.Sprintf("to have %s %s:%d", field, want.Host, want.Port), func(u *unstructured.Unstructured) error {
 		got, err := endpointOf(u, field)
 		if got != want {
 			err = errors.Join(err, fmt.Errorf("it has %+v", got))
@@ -178,7 +159,7 @@ func (h *hub) areActive(t *testing.T, l *clusterv1.LoadBalancer, machines ...*un
 	var names []string
 	for _, m := range machines {
 		names = append(names, m.GetName())
-		wait(t, h, m, "labelled and active", func(m *unstructured.Unstructured) error {
+		kubetest.Wait(t, h.API, m, "labelled and active", func(m *unstructured.Unstructured) error {
 			if m.GetLabels()[lifecycle.NameAnnotation] != l.Name && l.Spec.InfrastructureRef != nil ||
 				m.GetAnnotations()[lifecycle.NameAnnotation] != l.Name || m.GetAnnotations()[lifecycle.StatusAnnotation] != "active" {
 				return fmt.Errorf("it has the labels %v and annotations %v", m.GetLabels(), m.GetAnnotations())
@@ -186,7 +167,7 @@ func (h *hub) areActive(t *testing.T, l *clusterv1.LoadBalancer, machines ...*un
 			return nil
 		})
 	}
-	wait(t, h, l, fmt.Sprint(names, " to be active"), func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(t, h.API, l, fmt.Sprint(names, " to be active"), func(l *clusterv1.LoadBalancer) error {
 		if !slices.Equal(l.Status.ActiveTargets, names) || l.Status.TargetKind != "Machine.cluster.x-k8s.io" || l.Status.TargetSelector == "" {
 			return fmt.Errorf("its status is %+v", l.Status)
 		}
@@ -206,7 +187,7 @@ func printedExample(t *testing.T, h *hub, file, kind string, more func(*testing.
 	if l.Spec.Role != clusterv1.RoleControlPlane {
 		t.Errorf("its role is %q", l.Spec.Role)
 	}
-	wait(t, h, object, "to say what the LoadBalancer says of targets", func(u *unstructured.Unstructured) error {
+	kubetest.Wait(t, h.API, object, "to say what the LoadBalancer says of targets", func(u *unstructured.Unstructured) error {
 		targets, _, err := unstructured.NestedStringSlice(u.Object, "status", "activeTargets")
 		if slices.Sort(targets); !slices.Equal(targets, []string{"a", "b"}) {
 			err = errors.Join(err, fmt.Errorf("its status is %v", u.Object["status"]))
@@ -239,9 +220,9 @@ func (h *hub) reaches(t *testing.T, at clusterv1.Endpoint, hosts ...byte) {
 	t.Helper()
 	want, seen := map[string]bool{}, map[string]bool{}
 	for _, n := range hosts {
-		want[h.host(n).String()] = true
+		want[h.Address(n).String()] = true
 	}
-	wait(t, h, &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: printedBalancer}}, "to lead to its Machines", func(*clusterv1.LoadBalancer) error {
+	kubetest.Wait(t, h.API, &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: printedBalancer}}, "to lead to its Machines", func(*clusterv1.LoadBalancer) error {
 		c, who, err := hold(at)
 		if err != nil {
 			return err
@@ -263,7 +244,7 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	a, b := machines[0], machines[1]
 	says := func(m *unstructured.Unstructured, state string) {
 		t.Helper()
-		wait(t, h, m, state, func(m *unstructured.Unstructured) error {
+		kubetest.Wait(t, h.API, m, state, func(m *unstructured.Unstructured) error {
 			if m.GetAnnotations()[lifecycle.StatusAnnotation] != state {
 				return fmt.Errorf("it has %v", m.GetAnnotations())
 			}
@@ -272,7 +253,7 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	}
 	annotate := func(f func(map[string]string)) {
 		t.Helper()
-		change(t, h, a, func(m *unstructured.Unstructured) {
+		kubetest.Update(t, h.API, a, func(m *unstructured.Unstructured) {
 			all := m.GetAnnotations()
 			f(all)
 			m.SetAnnotations(all)
@@ -286,11 +267,9 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	if !lifecycle.Hooked(b.GetAnnotations(), l.Name) {
 		t.Errorf("it has no hook: %v", b.GetAnnotations())
 	}
-	if err := h.api.Delete(t.Context(), b); err != nil {
-		t.Fatal(err)
-	}
+	h.Delete(t, b)
 	says(b, "removed")
-	wait(t, h, b, "let go", func(m *unstructured.Unstructured) error {
+	kubetest.Wait(t, h.API, b, "let go", func(m *unstructured.Unstructured) error {
 		if lifecycle.Hooked(m.GetAnnotations(), l.Name) {
 			return fmt.Errorf("it has %v", m.GetAnnotations())
 		}

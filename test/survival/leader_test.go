@@ -16,6 +16,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -213,7 +214,7 @@ func (b *book) churn(t *testing.T, passed int) {
 			// Where none of those that went had an address, nobody gets one.
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
-			_ = testkit.Poll(ctx, look, "what was given up to be somebody's", func(context.Context) error {
+			_ = poll.Until(ctx, look, "what was given up to be somebody's", func(context.Context) error {
 				if maps.Equal(b.granted(), before) {
 					return errors.New("nobody has got an address")
 				}

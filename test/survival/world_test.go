@@ -13,7 +13,7 @@ import (
 
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -231,7 +231,7 @@ func eventually(t *testing.T, within time.Duration, what string, f func(context.
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	defer cancel()
-	if err := testkit.Poll(ctx, look, what, f); err != nil {
+	if err := poll.Until(ctx, look, what, f); err != nil {
 		t.Fatal(err)
 	}
 }

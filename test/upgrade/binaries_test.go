@@ -24,9 +24,7 @@ var code = []string{"api", "cmd", "internal", "config"}
 func binaries(t *testing.T) (commit, before, now string) {
 	t.Helper()
 	root, err := testkit.ModuleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	if commit, err = choose(root, candidates(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -38,9 +36,7 @@ func binaries(t *testing.T) (commit, before, now string) {
 		mustRun(t, source, "tar", "-xf", archive)
 		// Beside it first: what is there is whole.
 		mustRun(t, source, "go", "build", "-o", before+".new", "./cmd/fairlead")
-		if err := os.Rename(before+".new", before); err != nil {
-			t.Fatal(err)
-		}
+		kubetest.Must(t, os.Rename(before+".new", before))
 	}
 	return commit, before, kubetest.Build(t, "cmd/fairlead")
 }
@@ -52,9 +48,7 @@ func candidates(t *testing.T) []string {
 		return []string{commit}
 	}
 	b, err := os.ReadFile("baseline")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	return strings.Fields(string(b))
 }
 
@@ -93,9 +87,7 @@ func run(dir, name string, args ...string) (string, error) {
 // A clone that lacks the commit says what to do, and a version is not upgraded to itself.
 func TestWhatIsUpgradedFrom(t *testing.T) {
 	root, err := testkit.ModuleRoot()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	dir := t.TempDir()
 	mustRun(t, dir, "git", "clone", "--quiet", "--depth=1", "file://"+root, "shallow")
 	shallow := filepath.Join(dir, "shallow")
@@ -108,9 +100,7 @@ func TestWhatIsUpgradedFrom(t *testing.T) {
 	mustRun(t, shallow, "git", "rm", "-q", "-r", "cmd")
 	mustRun(t, shallow, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-q", "-m", "next")
 	head, err := run(shallow, "git", "rev-parse", "HEAD~1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	if got, err := choose(shallow, []string{"HEAD", "HEAD~1"}); err != nil || got != strings.TrimSpace(head) {
 		t.Errorf("from the version before: %q, %v", got, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 // files sees each version serve, while the hub is away, what the other's last-good file says.
@@ -20,20 +21,20 @@ func (s *site) files(ctx context.Context) {
 	p, way := s.Proxies[1], s.Proxies[1].Way(s.web, webPort)
 	for _, binary := range []string{s.now, s.before} {
 		o, err := s.proxy(ctx, p)
-		s.must(err)
-		s.must(s.Hub.StopAPIServer(ctx))
-		s.must(p.Stop(ctx))
-		s.must(s.refuses(ctx, p, s.web))
-		s.must(p.Replace(ctx, binary))
+		kubetest.Must(s.t, err)
+		kubetest.Must(s.t, s.Hub.StopAPIServer(ctx))
+		kubetest.Must(s.t, p.Stop(ctx))
+		kubetest.Must(s.t, s.refuses(ctx, p, s.web))
+		kubetest.Must(s.t, p.Replace(ctx, binary))
 		began := time.Now()
-		s.must(s.poll(ctx, "an answer while the hub is away", func(ctx context.Context) error {
+		kubetest.Must(s.t, s.poll(ctx, "an answer while the hub is away", func(ctx context.Context) error {
 			_, err := way.Ask(ctx, "/")
 			return err
 		}))
 		s.t.Logf("version %s serves what the other filed, %s after its start", s.word(binary), time.Since(began).Round(time.Millisecond))
-		s.must(s.Hub.StartAPIServer(ctx))
-		s.must(s.next(ctx, p, o.Status.Boot))
-		s.must(s.filed(ctx, p, o.Status.Boot))
+		kubetest.Must(s.t, s.Hub.StartAPIServer(ctx))
+		kubetest.Must(s.t, s.next(ctx, p, o.Status.Boot))
+		kubetest.Must(s.t, s.filed(ctx, p, o.Status.Boot))
 	}
 }
 

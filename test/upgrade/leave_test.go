@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -21,11 +22,11 @@ func (s *site) leave() {
 	s.t.Helper()
 	ctx, p := s.t.Context(), s.Proxies[1]
 	name, err := s.create(ctx)
-	s.must(err)
+	kubetest.Must(s.t, err)
 	a := s.mustServe(ctx, name)
-	s.must(p.Stop(ctx))
-	s.must(s.remove(ctx, name))
-	s.must(s.poll(ctx, s.Proxies[0].Name+" to say that the address is gone", func(ctx context.Context) error {
+	kubetest.Must(s.t, p.Stop(ctx))
+	kubetest.Must(s.t, s.remove(ctx, name))
+	kubetest.Must(s.t, s.poll(ctx, s.Proxies[0].Name+" to say that the address is gone", func(ctx context.Context) error {
 		line, reports := &v1alpha1.Address{}, &v1alpha1.ProxyReportList{}
 		if err := s.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, line); err != nil {
 			return err
@@ -43,18 +44,18 @@ func (s *site) leave() {
 		return fmt.Errorf("%d reports; it is %s", len(reports.Items), line.Spec.Phase)
 	}))
 	began := time.Now()
-	s.must(s.goodbye(ctx, p, time.Second))
-	s.must(s.hasLeft(ctx, p))
+	kubetest.Must(s.t, s.goodbye(ctx, p, time.Second))
+	kubetest.Must(s.t, s.hasLeft(ctx, p))
 	left := time.Now()
-	s.must(s.freed(ctx, a))
+	kubetest.Must(s.t, s.freed(ctx, a))
 	s.t.Logf("%s left within %s, and the address that waited for it was free %s after", p.Name, left.Sub(began).Round(time.Millisecond), time.Since(left).Round(time.Millisecond))
 
 	// Started again it registers anew, and serves.
 	o, err := s.proxy(ctx, p)
-	s.must(err)
-	s.must(p.Start())
-	s.must(s.next(ctx, p, o.Status.Boot))
-	s.must(s.poll(ctx, "an answer through "+p.Name, func(ctx context.Context) error {
+	kubetest.Must(s.t, err)
+	kubetest.Must(s.t, p.Start())
+	kubetest.Must(s.t, s.next(ctx, p, o.Status.Boot))
+	kubetest.Must(s.t, s.poll(ctx, "an answer through "+p.Name, func(ctx context.Context) error {
 		way := p.Way(s.web, webPort)
 		_, err := way.Ask(ctx, "/")
 		return err
@@ -67,19 +68,19 @@ func (s *site) leave() {
 		dial = (&net.Dialer{}).DialContext
 	}
 	open, err := dial(ctx, "tcp", way.Address.String())
-	s.must(err)
+	kubetest.Must(s.t, err)
 	defer open.Close()
 	p.LetGo()
 	process := p.Process
 	began = time.Now()
 	const timeout = 3 * time.Second
-	s.must(s.goodbye(ctx, p, timeout))
+	kubetest.Must(s.t, s.goodbye(ctx, p, timeout))
 	if took := time.Since(began); took < timeout {
 		s.t.Errorf("%s left after %s, though a connection was open and had %s", p.Name, took, timeout)
 	}
-	s.must(process.Wait(ctx))
-	s.must(s.hasLeft(ctx, p))
-	s.must(open.SetDeadline(time.Now().Add(2 * time.Second)))
+	kubetest.Must(s.t, process.Wait(ctx))
+	kubetest.Must(s.t, s.hasLeft(ctx, p))
+	kubetest.Must(s.t, open.SetDeadline(time.Now().Add(2*time.Second)))
 	if _, err := open.Write([]byte("GET / HTTP/1.1\r\nHost: web\r\n\r\n")); err == nil {
 		_, err = open.Read(make([]byte, 1))
 		if err == nil {

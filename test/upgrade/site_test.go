@@ -12,7 +12,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -54,37 +55,19 @@ func start(t *testing.T, dataplane string) *site {
 	t.Helper()
 	s := &site{t: t, dataplane: dataplane}
 	s.commit, s.before, s.now = binaries(t)
-	f, err := fleet.Start(t.Context(), fleet.Options{
-		Self: s.before, Dataplane: dataplane, Namespaces: dataplane == "nftables", HostAddresses: true, Tenants: 1, Say: t.Logf,
+	f := kubetest.StartFleet(t, fleet.Options{
+		Self: s.before, Dataplane: dataplane, Namespaces: dataplane == "nftables", HostAddresses: true, Tenants: 1,
 		Died: func(what string) { t.Error(what) },
 	})
 	s.Fleet = f
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("logs are in %s", f.Dir)
-		}
-		err := f.Stop()
-		if !t.Failed() {
-			err = errors.Join(err, f.Remove())
-		}
-		if err != nil {
-			t.Error(err)
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	s.tenant = f.Tenants[0]
-	s.must(s.installBefore(t.Context()))
+	kubetest.Must(s.t, s.installBefore(t.Context()))
+	var err error
 	s.ports, err = s.knowsPorts()
-	s.must(err)
+	kubetest.Must(s.t, err)
 	objects, err := f.Network.Example("web.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.tenant.Apply(t.Context(), objects...); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
+	kubetest.Must(t, s.tenant.Apply(t.Context(), objects...))
 	s.web = s.mustServe(t.Context(), "web")
 	return s
 }
@@ -93,28 +76,14 @@ func start(t *testing.T, dataplane string) *site {
 func (s *site) poll(ctx context.Context, what string, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, soon)
 	defer cancel()
-	return testkit.Poll(ctx, look, what, f)
-}
-
-func (s *site) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	return poll.Until(ctx, look, what, f)
 }
 
 // serve waits until a Service has an address, and that answers through each proxy.
 func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error) {
 	err = s.poll(ctx, "Service "+name+" to get an address", func(ctx context.Context) error {
-		o := &v1.Service{}
-		if err := s.tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o); err != nil {
-			return err
-		}
-		for _, i := range o.Status.LoadBalancer.Ingress {
-			a, err = netip.ParseAddr(i.IP)
-			return err
-		}
-		return errors.New("it has none")
+		a, err = s.tenant.ServiceAddress(ctx, name)
+		return err
 	})
 	if err != nil {
 		return a, err
@@ -133,7 +102,7 @@ func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error)
 func (s *site) mustServe(ctx context.Context, name string) netip.Addr {
 	s.t.Helper()
 	a, err := s.serve(ctx, name)
-	s.must(err)
+	kubetest.Must(s.t, err)
 	return a
 }
 
@@ -274,6 +243,6 @@ func (s *site) judge(event func(context.Context) error) traffic.Report {
 			s.t.Log(lost)
 		}
 	}
-	s.must(err)
+	kubetest.Must(s.t, err)
 	return reports[0]
 }

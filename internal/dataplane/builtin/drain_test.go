@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // pair is a service with two members that run.
@@ -89,7 +90,7 @@ func TestDrainingMemberKeepsItsConnectionsUntilTheyEnd(t *testing.T) {
 	was := p.draining(key)
 	c.Close()
 	<-p.Changed()
-	until(t, "it is one less", func() bool { return p.draining(key) == was-1 })
+	poll.True(t, patience, "it is one less", func() bool { return p.draining(key) == was-1 })
 }
 
 func TestLaterBoundCountsFromTheDrain(t *testing.T) {
@@ -101,7 +102,7 @@ func TestLaterBoundCountsFromTheDrain(t *testing.T) {
 	p.apply(draining(web, 0))
 	p.apply(draining(web, time.Nanosecond))
 	c.mustBeCut(t)
-	until(t, "m1 is gone", func() bool { return p.draining(key) == 0 })
+	poll.True(t, patience, "m1 is gone", func() bool { return p.draining(key) == 0 })
 }
 
 func TestPoolsNewDrainTimeoutReachesWhatDrainsAlready(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"golang.org/x/sys/unix"
 )
 
@@ -75,6 +76,6 @@ func FuzzInherit(f *testing.F) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		d.Close(ctx)
-		until(t, "its files are closed", func() bool { return openFiles(t) <= before })
+		poll.True(t, patience, "its files are closed", func() bool { return openFiles(t) <= before })
 	})
 }

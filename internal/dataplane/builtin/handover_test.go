@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"golang.org/x/sys/unix"
 )
 
@@ -81,7 +82,7 @@ func TestHandOverLosesNothing(t *testing.T) {
 	u, d := startUsers(4, web.at), startUpper(t, 4, dns)
 	const times = 20
 	for i := range times {
-		until(t, "traffic flows", func() bool {
+		poll.True(t, patience, "traffic flows", func() bool {
 			return u.requests.Load() > int64(50*(i+1)) && d.asked.Load() > int64(50*(i+1))
 		})
 		next := p.succeed(web, dns)
@@ -172,7 +173,7 @@ func TestSuccessorCountsWhatThePredecessorHasOpen(t *testing.T) {
 	p.apply(draining(web, time.Millisecond))
 	c.mustBeCut(t)
 	p.apply()
-	until(t, "the predecessor has cut", func() bool {
+	poll.True(t, patience, "the predecessor has cut", func() bool {
 		for _, m := range p.Open().Members {
 			if m.Key == key {
 				return false
@@ -230,5 +231,5 @@ func TestHandedFlowsOfADrainingMemberStayCounted(t *testing.T) {
 	if name := a.mustHear(t); name != "m1" {
 		t.Errorf("went to %s", name)
 	}
-	until(t, "nothing is left in the predecessor", func() bool { o := p.Open(); return o.Empty() })
+	poll.True(t, patience, "nothing is left in the predecessor", func() bool { o := p.Open(); return o.Empty() })
 }

@@ -292,18 +292,6 @@ func (c *client) echoes() error {
 	return err
 }
 
-// until waits until ok says so.
-func until(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
-		}
-		timer := time.NewTimer(time.Millisecond)
-		<-timer.C
-	}
-}
-
 func drainingOf(o dataplane.Observation) (n int64) {
 	for _, of := range o.Draining {
 		for _, open := range of {

@@ -12,6 +12,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 func TestServesTranslatedAddresses(t *testing.T) {
@@ -130,7 +131,7 @@ func TestAcceptOutlivesALackOfFiles(t *testing.T) {
 	p := start(t, Options{})
 	p.apply(web)
 	held := connectWithoutFiles(t, net.TCPAddrFromAddrPort(web.at))
-	until(t, "an accept fails", func() bool { return counter(t, p.metrics.acceptErrors) > 0 })
+	poll.True(t, patience, "an accept fails", func() bool { return counter(t, p.metrics.acceptErrors) > 0 })
 	held.release()
 	mustConnect(t, web.at)
 	if n := counter(t, p.metrics.acceptErrors); n > 50 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // users connect again and again, one new connection for each request, and count what fails.
@@ -61,7 +62,7 @@ func (u *users) end(t testing.TB, atLeast int64) {
 // endBut lets some requests have failed.
 func (u *users) endBut(t testing.TB, atLeast, allowed int64) {
 	t.Helper()
-	until(t, "enough requests", func() bool { return u.requests.Load() >= atLeast })
+	poll.True(t, patience, "enough requests", func() bool { return u.requests.Load() >= atLeast })
 	close(u.stop)
 	u.wg.Wait()
 	if n := u.failed.Load(); n > allowed {
@@ -175,7 +176,7 @@ func TestCloseLetsConnectionsEnd(t *testing.T) {
 	c := mustConnect(t, web.at)
 	ended := make(chan error, 1)
 	go func() { ended <- p.Close(context.Background()) }()
-	until(t, "the listener is closed", func() bool {
+	poll.True(t, patience, "the listener is closed", func() bool {
 		other, err := connect(web.at)
 		if err == nil {
 			other.Close()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 )
@@ -29,11 +30,11 @@ func TestSeriesLiveAsLongAsWhatTheySpeakOf(t *testing.T) {
 	want("with one connection", `accepted_total loadbalancer=web tenant=tenant 1`, connects, "listeners 1", open+" 1")
 
 	p.apply() // The connection goes on, and so do its series.
-	until(t, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
+	poll.True(t, patience, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
 	want("without the frontend", `accepted_total loadbalancer=web tenant=tenant 1`, connects, open+" 1")
 
 	c.Close()
-	until(t, "the connection ends", func() bool { return len(p.Observe().Closing) == 0 })
+	poll.True(t, patience, "the connection ends", func() bool { return len(p.Observe().Closing) == 0 })
 	p.apply()
 	want("after its last connection")
 }
@@ -79,7 +80,7 @@ func TestATenantsSeriesGoWithItsLastLoadBalancer(t *testing.T) {
 		t.Fatalf("series of a tenant in trouble:\n%s", got)
 	}
 	p.apply()
-	until(t, "no series names the tenant", func() bool {
+	poll.True(t, patience, "no series names the tenant", func() bool {
 		families, err := registry.Gather()
 		if err != nil {
 			t.Fatal(err)

@@ -4,6 +4,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // TestMemberThatResetsAtOnceIsTriedLast has a member that accepts and then resets: before clients speak, or when they have.
@@ -56,7 +58,7 @@ func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
 				t.Errorf("%d of 60 requests failed, want %d to %d", failed, test.least, test.most)
 			}
 			connects := p.metrics.targets[[2]string{"tenant", "m1"}].connects
-			until(t, "health is told of each reset, and of those that were there before the connect had ended", func() bool {
+			poll.True(t, patience, "health is told of each reset, and of those that were there before the connect had ended", func() bool {
 				return p.suspected(web.members[0].Address) == failed+int(counter(t, connects[refused]))
 			})
 			if n := counter(t, connects[resetAtOnce]); n != float64(failed) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // echo answers each datagram with its own name and what it got.
@@ -181,7 +182,7 @@ func TestFlowLeavesAMemberThatRefuses(t *testing.T) {
 	p.apply(s)
 	a := flowOn(t, s.at, "m1")
 	m1.stop()
-	until(t, "the flow moves", func() bool { return a.once(silence) == "m2" })
+	poll.True(t, patience, "the flow moves", func() bool { return a.once(silence) == "m2" })
 	if p.suspected(s.members[0].Address) == 0 {
 		t.Error("health was not told")
 	}
@@ -211,11 +212,11 @@ func TestIdleFlowEndsAndABusyOneDoesNot(t *testing.T) {
 	newAsker(t, s.at).mustHear(t)
 	busy := newAsker(t, s.at)
 	began := time.Now()
-	until(t, "the idle flow ends", func() bool { busy.mustHear(t); return p.openFlows() == 1 })
+	poll.True(t, patience, "the idle flow ends", func() bool { busy.mustHear(t); return p.openFlows() == 1 })
 	if took := time.Since(began); took < s.front.IdleTimeout/2 {
 		t.Errorf("ended after %v", took)
 	}
-	until(t, "the busy one ends too", func() bool { return p.openFlows() == 0 })
+	poll.True(t, patience, "the busy one ends too", func() bool { return p.openFlows() == 0 })
 }
 
 func TestFlowsOutliveTheirFrontendAndItsReturn(t *testing.T) {
@@ -260,8 +261,8 @@ func TestFrontendWithAShortDrainCutsItsFlowsAndClosesItsSocket(t *testing.T) {
 	p.apply(s)
 	newAsker(t, s.at).mustHear(t)
 	p.apply()
-	until(t, "nothing is left", func() bool { return len(p.Observe().Closing) == 0 && p.openFlows() == 0 })
-	until(t, "the socket is free", func() bool {
+	poll.True(t, patience, "nothing is left", func() bool { return len(p.Observe().Closing) == 0 && p.openFlows() == 0 })
+	poll.True(t, patience, "the socket is free", func() bool {
 		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.at))
 		if err == nil {
 			c.Close()
@@ -279,7 +280,7 @@ func TestAFloodOfFlowsIsBounded(t *testing.T) {
 	for range 60 {
 		newAsker(t, s.at).mustHear(t)
 	}
-	until(t, "the old ones have ended", func() bool { return p.openFlows() <= 10 })
+	poll.True(t, patience, "the old ones have ended", func() bool { return p.openFlows() <= 10 })
 	if n := counter(t, p.metrics.evicted); n != 50 {
 		t.Errorf("%v were ended to make room, want 50", n)
 	}
@@ -302,7 +303,7 @@ func TestATenantsFloodsLeaveRoomToOthers(t *testing.T) {
 			newAsker(t, f.at).mustHear(t)
 		}
 	}
-	until(t, "half of the room is left", func() bool { return p.openFlows() <= 20 })
+	poll.True(t, patience, "half of the room is left", func() bool { return p.openFlows() <= 20 })
 	for range 10 {
 		newAsker(t, other.at).mustHear(t)
 	}
@@ -331,7 +332,7 @@ func TestFloodsOfTwoTenantsLeaveRoomToAThird(t *testing.T) {
 	flood()
 	quiet := newAsker(t, other.at)
 	name := quiet.mustHear(t)
-	until(t, "it is bounded", func() bool { return p.openFlows() <= 40 })
+	poll.True(t, patience, "it is bounded", func() bool { return p.openFlows() <= 40 })
 	flood()
 	if got := quiet.mustHear(t); got != name {
 		t.Errorf("went to %s, then to %s", name, got)

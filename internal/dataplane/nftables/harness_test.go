@@ -22,6 +22,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // world is a client, this host with the data plane, and a host with the members behind it:
@@ -148,15 +149,7 @@ func (w *world) run(ns *netns.Namespace, name string, args ...string) string {
 // eventually waits until what is true.
 func (w *world) eventually(what string, is func() bool) {
 	w.t.Helper()
-	for end := time.Now().Add(20 * time.Second); !is(); {
-		if time.Now().After(end) {
-			w.t.Fatalf("not within 20 s: %s", what)
-		}
-		select {
-		case <-w.ctx.Done():
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
+	poll.True(w.t, 20*time.Second, what, is)
 }
 
 // serve has the members numbered answer on a TCP port: with their address and their client's, then with what they get.

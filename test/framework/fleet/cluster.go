@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/netip"
 	"time"
 
 	"fairlead.dev/fairlead/examples"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -90,7 +92,7 @@ func (c *Cluster) Lose(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		defer cancel()
 		for _, n := range c.Nodes() {
-			if err := testkit.Poll(ctx, 20*time.Millisecond, n.Name+" to join "+c.Name(), func(ctx context.Context) error { return c.isReady(ctx, n.Name) }); err != nil {
+			if err := poll.Until(ctx, 20*time.Millisecond, n.Name+" to join "+c.Name(), func(ctx context.Context) error { return c.isReady(ctx, n.Name) }); err != nil {
 				return err
 			}
 		}
@@ -211,4 +213,16 @@ func (c *Cluster) Apply(ctx context.Context, objects ...*unstructured.Unstructur
 		}
 	}
 	return nil
+}
+
+// ServiceAddress returns the first load balancer address of a Service in the default namespace.
+func (c *Cluster) ServiceAddress(ctx context.Context, name string) (netip.Addr, error) {
+	s := &v1.Service{}
+	if err := c.API.Get(ctx, client.ObjectKey{Namespace: v1.NamespaceDefault, Name: name}, s); err != nil {
+		return netip.Addr{}, err
+	}
+	if len(s.Status.LoadBalancer.Ingress) == 0 {
+		return netip.Addr{}, fmt.Errorf("service %s in cluster %s has no address", name, c.Name())
+	}
+	return netip.ParseAddr(s.Status.LoadBalancer.Ingress[0].IP)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"github.com/go-logr/logr"
@@ -273,7 +274,7 @@ func (f *Fleet) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for _, t := range f.Tenants {
-		err := testkit.Poll(ctx, 20*time.Millisecond, "the nodes of "+t.Name()+" in the hub", func(ctx context.Context) error {
+		err := poll.Until(ctx, 20*time.Millisecond, "the nodes of "+t.Name()+" in the hub", func(ctx context.Context) error {
 			groups, known := &v1alpha1.TargetGroupList{}, 0
 			if err := f.Hub.API.List(ctx, groups, client.InNamespace(t.Name())); err != nil {
 				return err
@@ -291,7 +292,7 @@ func (f *Fleet) awaitReady(ctx context.Context) error {
 		}
 	}
 	for _, p := range f.Proxies {
-		err := testkit.Poll(ctx, 20*time.Millisecond, p.Name+" to serve", func(ctx context.Context) error {
+		err := poll.Until(ctx, 20*time.Millisecond, p.Name+" to serve", func(ctx context.Context) error {
 			o := &v1alpha1.Proxy{}
 			if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o); err != nil {
 				return err

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -56,7 +56,7 @@ func (f *Fleet) identify(ctx context.Context, id identity, by *Relay) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	fresh := ""
-	err := testkit.Poll(ctx, 20*time.Millisecond, fmt.Sprintf("service account %s/%s of the hub", id.Namespace, id.Name), func(ctx context.Context) (err error) {
+	err := poll.Until(ctx, 20*time.Millisecond, fmt.Sprintf("service account %s/%s of the hub", id.Namespace, id.Name), func(ctx context.Context) (err error) {
 		fresh, err = f.Hub.ServiceAccountKubeconfig(ctx, id.Namespace, id.Name)
 		return err
 	})

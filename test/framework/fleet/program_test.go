@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
@@ -31,7 +32,7 @@ func TestProgramThatDiesIsRestarted(t *testing.T) {
 	if got := <-died; !strings.HasPrefix(got, "sleeper: ") {
 		t.Errorf("told of %q", got)
 	}
-	err = testkit.Poll(t.Context(), 10*time.Millisecond, "the restart", func(ctx context.Context) error {
+	err = poll.Until(t.Context(), 10*time.Millisecond, "the restart", func(ctx context.Context) error {
 		if !p.Process.Running() || p.Process.PID() == first {
 			return errors.New("it does not run")
 		}
@@ -93,7 +94,7 @@ func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-died
-	err = testkit.Poll(t.Context(), 10*time.Millisecond, "the restart", func(context.Context) error {
+	err = poll.Until(t.Context(), 10*time.Millisecond, "the restart", func(context.Context) error {
 		if !p.Process.Running() || p.Process.PID() == started {
 			return errors.New("it does not run")
 		}

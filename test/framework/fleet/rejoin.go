@@ -9,7 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -46,7 +46,7 @@ func (f *Fleet) ReplaceTenant(ctx context.Context, t *Tenant, beforeRestore func
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return testkit.Poll(ctx, 20*time.Millisecond, "the Services to get their previous addresses", func(ctx context.Context) error {
+	return poll.Until(ctx, 20*time.Millisecond, "the Services to get their previous addresses", func(ctx context.Context) error {
 		for _, old := range services.Items {
 			want := old.Status.LoadBalancer.Ingress
 			if len(want) == 0 || old.DeletionTimestamp != nil {

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -63,7 +63,7 @@ func (t *Tenant) Service(ctx context.Context, name string) (*v1.Service, error) 
 func (f *Fleet) WaitForService(ctx context.Context, t *Tenant, name string) (s *v1.Service, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	err = testkit.Poll(ctx, 20*time.Millisecond, "Service "+name+" in "+t.Name(), func(ctx context.Context) (err error) {
+	err = poll.Until(ctx, 20*time.Millisecond, "Service "+name+" in "+t.Name(), func(ctx context.Context) (err error) {
 		if s, err = t.Service(ctx, name); err != nil {
 			return err
 		}

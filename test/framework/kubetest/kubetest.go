@@ -1,13 +1,18 @@
-// Package kubetest turns testkit's errors into failed tests and its Stop into cleanups.
+// Package kubetest is the fixture for tests that need an API server. Its functions fail the test
+// on error and stop what they started when the test ends.
+//
+// It imports internal/app, so packages that app depends on can use it only in external tests.
 package kubetest
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"sync"
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
@@ -80,16 +85,6 @@ func StartProcess(t testing.TB, c testkit.Command) *testkit.Process {
 	return p
 }
 
-// Eventually polls until f returns nil, and fails the test if that takes longer than d.
-func Eventually(t testing.TB, d time.Duration, what string, f func(context.Context) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	defer cancel()
-	if err := testkit.Poll(ctx, 50*time.Millisecond, what, f); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // Build returns the path of an up-to-date program of this module. See testkit.Build.
 func Build(t testing.TB, pkg string) string {
 	t.Helper()
@@ -98,4 +93,76 @@ func Build(t testing.TB, pkg string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// Must fails the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Run runs a component in a goroutine until the test ends or stop is called. The test fails if the
+// component returns an error.
+func Run(t testing.TB, name string, run func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- run(ctx) }()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// Supervise restarts a process one second after each exit, until the test ends or stop is called.
+func Supervise(t testing.TB, p *testkit.Process) (stop func()) {
+	return Run(t, "restarting "+p.Name(), func(ctx context.Context) error {
+		for {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-p.Done():
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-time.After(time.Second):
+			}
+			if err := p.Start(); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// StartFleet starts a fleet that runs until the test ends. If the test fails, the fleet's logs and
+// a dump of its objects stay on disk.
+func StartFleet(t testing.TB, o fleet.Options) *fleet.Fleet {
+	t.Helper()
+	o.Say = func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }
+	f, err := fleet.Start(t.Context(), o)
+	t.Cleanup(func() {
+		if t.Failed() && f.Hub != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+			defer cancel()
+			if err := f.Dump(ctx); err != nil {
+				t.Log(err)
+			}
+		}
+		if err := f.Stop(); err != nil {
+			t.Error(err)
+		}
+		if t.Failed() {
+			t.Logf("logs and objects are in %s", f.Dir)
+		} else if err := f.Remove(); err != nil {
+			t.Error(err)
+		}
+	})
+	Must(t, err)
+	return f
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 )
@@ -173,7 +174,7 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 		}()
 	}
 	for _, path := range []string{"/readyz", "/api/v1/namespaces/default/serviceaccounts/default"} {
-		err := Poll(ctx, 100*time.Millisecond, path, func(ctx context.Context) error {
+		err := poll.Until(ctx, 100*time.Millisecond, path, func(ctx context.Context) error {
 			return c.call(ctx, http.MethodGet, path, nil, nil)
 		})
 		if err != nil && errors.Is(err, errEnded) {

@@ -11,6 +11,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // proxyTimeout is how long kube-proxy may take to write its first rules. It takes 0.3 s.
@@ -51,7 +53,7 @@ func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Proces
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	answers := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialFrom(k.Host)}}
-	err = Poll(ctx, 20*time.Millisecond, p.Name(), func(ctx context.Context) error {
+	err = poll.Until(ctx, 20*time.Millisecond, p.Name(), func(ctx context.Context) error {
 		if !p.Running() {
 			end(errEnded)
 			return errEnded

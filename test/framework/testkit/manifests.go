@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -85,7 +86,7 @@ func waitDiscovered(ctx context.Context, cfg *rest.Config, kinds []schema.GroupV
 		return err
 	}
 	for _, k := range kinds {
-		err := Poll(ctx, 20*time.Millisecond, "discovery of "+k.String(), func(context.Context) error {
+		err := poll.Until(ctx, 20*time.Millisecond, "discovery of "+k.String(), func(context.Context) error {
 			list, err := c.ServerResourcesForGroupVersion(k.GroupVersion().String())
 			if err != nil {
 				return err

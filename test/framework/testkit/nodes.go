@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -115,7 +116,7 @@ func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSp
 	}()
 	answers := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialFrom(c.options.NodesHost)}}
 	for _, n := range nodes {
-		err := Poll(ctx, 20*time.Millisecond, "node "+n.Name, func(ctx context.Context) error {
+		err := poll.Until(ctx, 20*time.Millisecond, "node "+n.Name, func(ctx context.Context) error {
 			obj := &v1.Node{}
 			if err := c.call(ctx, http.MethodGet, "/api/v1/nodes/"+n.Name, nil, obj); err != nil {
 				return err

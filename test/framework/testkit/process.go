@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // tailBytes of a log go into errors.
@@ -185,7 +187,7 @@ func (p *Process) Pause() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pauseTimeout)
 	defer cancel()
-	return Poll(ctx, time.Millisecond, p.command.Name+" to stop", func(context.Context) error { return stopped(p.PID()) })
+	return poll.Until(ctx, time.Millisecond, p.command.Name+" to stop", func(context.Context) error { return stopped(p.PID()) })
 }
 
 // Resume ends a Pause.

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/poll"
 	"github.com/go-logr/logr"
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
@@ -40,15 +41,6 @@ func playParent(log string) {
 	}
 	fmt.Println(p.PID())
 	select {}
-}
-
-func eventually(t *testing.T, d time.Duration, what string, f func(context.Context) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), d)
-	defer cancel()
-	if err := Poll(ctx, 10*time.Millisecond, what, f); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func startShell(t *testing.T, script string) *Process {
@@ -82,7 +74,7 @@ func TestWaitReturnsTheEndOfTheLog(t *testing.T) {
 
 func TestStopKillsWhatIgnoresSIGTERM(t *testing.T) {
 	p := startShell(t, "trap '' TERM; echo up; while :; do sleep 0.01; done")
-	eventually(t, 10*time.Second, "the trap", func(context.Context) error {
+	poll.Eventually(t, 10*time.Second, "the trap", func(context.Context) error {
 		if !strings.Contains(p.LogTail(), "up") {
 			return errors.New("not set")
 		}
@@ -103,7 +95,7 @@ func TestStopReachesAPausedProcess(t *testing.T) {
 	if err := p.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 10*time.Second, "the pause", func(context.Context) error {
+	poll.Eventually(t, 10*time.Second, "the pause", func(context.Context) error {
 		if s := state(p.PID()); s != "T" {
 			return fmt.Errorf("state %s", s)
 		}
@@ -122,14 +114,14 @@ func TestRestartIsANewRunWithTheSameLog(t *testing.T) {
 	if err := p.Start(); err == nil {
 		t.Error("started twice")
 	}
-	eventually(t, 10*time.Second, "the first line", func(context.Context) error { return logLines(p, 1) })
+	poll.Eventually(t, 10*time.Second, "the first line", func(context.Context) error { return logLines(p, 1) })
 	if err := p.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if p.PID() == first || !p.Running() {
 		t.Error("no new run")
 	}
-	eventually(t, 10*time.Second, "the second line", func(context.Context) error { return logLines(p, 2) })
+	poll.Eventually(t, 10*time.Second, "the second line", func(context.Context) error { return logLines(p, 2) })
 }
 
 func logLines(p *Process, want int) error {
@@ -165,7 +157,7 @@ func TestChildDiesWithAKilledParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = parent.Wait() // "signal: killed", as wanted
-	eventually(t, 10*time.Second, "the child's end", func(context.Context) error {
+	poll.Eventually(t, 10*time.Second, "the child's end", func(context.Context) error {
 		if s := state(child); s != "" && s != "Z" {
 			return fmt.Errorf("state %s", s)
 		}

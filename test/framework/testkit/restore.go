@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // Copy is what a control plane held at one moment. It lies in the control plane's directory, and goes with that.
@@ -94,7 +96,7 @@ func (c *ControlPlane) bump(ctx context.Context, n int) error {
 	for i := range n {
 		err := error(nil)
 		if i == 0 { // It has just been started.
-			err = Poll(ctx, 20*time.Millisecond, "etcd", put)
+			err = poll.Until(ctx, 20*time.Millisecond, "etcd", put)
 		} else {
 			err = put(ctx)
 		}

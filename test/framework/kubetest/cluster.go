@@ -1,0 +1,122 @@
+package kubetest
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/config/crd"
+	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// Timeout bounds the waits of this package. It allows for a leader election on a busy machine.
+const Timeout = 2 * time.Minute
+
+// Cluster is a control plane with an uncached administrator client. Subtests can share one.
+type Cluster struct {
+	*testkit.ControlPlane
+	API client.WithWatch
+}
+
+// An Installer adds objects to a cluster, as crd.Install and rbac.InstallHub do.
+type Installer func(context.Context, *rest.Config) error
+
+// StartCluster starts a cluster that runs until the test ends, and runs the installers in order.
+func StartCluster(t testing.TB, o testkit.Options, installers ...Installer) *Cluster {
+	t.Helper()
+	plane := Start(t, o)
+	c := &Cluster{ControlPlane: plane, API: Client(t, plane.RESTConfig())}
+	c.Install(t, installers...)
+	return c
+}
+
+// StartHub is like StartCluster, but first installs Fairlead's CRDs and the hub's RBAC objects.
+func StartHub(t testing.TB, o testkit.Options, installers ...Installer) *Cluster {
+	t.Helper()
+	return StartCluster(t, o, append([]Installer{crd.Install, rbac.InstallHub}, installers...)...)
+}
+
+// Install runs the installers in order.
+func (c *Cluster) Install(t testing.TB, installers ...Installer) {
+	t.Helper()
+	for _, install := range installers {
+		Must(t, install(t.Context(), c.RESTConfig()))
+	}
+}
+
+// InstallClusterAPIKinds installs the CRDs of core Cluster API kinds and waits until they are served.
+func (c *Cluster) InstallClusterAPIKinds(t testing.TB, kinds ...string) {
+	t.Helper()
+	for _, kind := range kinds {
+		c.Create(t, ClusterAPICRD(t, strings.ToLower(kind)+"s"))
+	}
+	for _, kind := range kinds {
+		poll.Eventually(t, Timeout, kind+" to be served", func(ctx context.Context) error {
+			list := &unstructured.UnstructuredList{}
+			list.SetAPIVersion("cluster.x-k8s.io/v1beta2")
+			list.SetKind(kind + "List")
+			return c.API.List(ctx, list)
+		})
+	}
+}
+
+// Address returns the nth address of the cluster's loopback subnet.
+func (c *Cluster) Address(n byte) netip.Addr {
+	a := c.Subnet().Addr().As4()
+	a[3] = n
+	return netip.AddrFrom4(a)
+}
+
+// KubeconfigFor waits for a ServiceAccount and returns the path of a kubeconfig with its token.
+func (c *Cluster) KubeconfigFor(t testing.TB, namespace, name string) (path string) {
+	t.Helper()
+	poll.Eventually(t, Timeout, "ServiceAccount "+namespace+"/"+name, func(ctx context.Context) (err error) {
+		path, err = c.ServiceAccountKubeconfig(ctx, namespace, name)
+		return err
+	})
+	return path
+}
+
+// ConfigFor waits for a ServiceAccount and returns a client configuration with its token.
+func (c *Cluster) ConfigFor(t testing.TB, namespace, name string) *rest.Config {
+	t.Helper()
+	return Config(t, c.KubeconfigFor(t, namespace, name))
+}
+
+// ProxyKubeconfig creates a proxy's ServiceAccount if needed and returns the path of its kubeconfig.
+func (c *Cluster) ProxyKubeconfig(t testing.TB, name string) string {
+	t.Helper()
+	c.Ensure(t, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}})
+	return c.KubeconfigFor(t, v1alpha1.ProxyNamespace, name)
+}
+
+// Config loads a kubeconfig and disables client-side rate limiting.
+func Config(t testing.TB, kubeconfig string) *rest.Config {
+	t.Helper()
+	cfg, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	Must(t, err)
+	cfg.QPS = -1
+	return cfg
+}
+
+// Client returns an uncached client. It has its own scheme, to which the caller can add kinds.
+func Client(t testing.TB, cfg *rest.Config) client.WithWatch {
+	t.Helper()
+	scheme, err := app.Scheme()
+	Must(t, err)
+	c, err := client.NewWithWatch(cfg, client.Options{Scheme: scheme})
+	Must(t, err)
+	return c
+}

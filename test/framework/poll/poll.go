@@ -1,0 +1,67 @@
+// Package poll waits for conditions in tests. It imports only the standard library, so that any
+// test can use it.
+package poll
+
+import (
+	"context"
+	"fmt"
+	"errors"
+	"testing"
+	"time"
+)
+
+// Until calls f every so often until it returns nil. When ctx ends, the error says what
+// was waited for and f's last error. What f finds as ctx ends doesn't count: a call that was
+// cut short looks like one that was turned away.
+func Until(ctx context.Context, every time.Duration, what string, f func(context.Context) error) error {
+	ticker := time.NewTicker(every)
+	defer ticker.Stop()
+	var last error
+	for {
+		err := f(ctx)
+		if ctx.Err() == nil {
+			if err == nil {
+				return nil
+			}
+			last = err
+		} else if last == nil {
+			last = err
+		}
+		select {
+		case <-ctx.Done():
+			if last == nil {
+				return fmt.Errorf("waiting for %s: %w", what, context.Cause(ctx))
+			}
+			return fmt.Errorf("waiting for %s: %w (last: %w)", what, context.Cause(ctx), last)
+		case <-ticker.C:
+		}
+	}
+}
+
+// Eventually calls check until it returns nil, and fails the test after timeout.
+func Eventually(t testing.TB, timeout time.Duration, what string, check func(context.Context) error) {
+	t.Helper()
+	Every(t, 50*time.Millisecond, timeout, what, check)
+}
+
+// Every is like Eventually with a custom interval.
+func Every(t testing.TB, interval, timeout time.Duration, what string, check func(context.Context) error) {
+	t.Helper()
+	// Cleanup functions also poll, and they run after the test's context is canceled.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), timeout)
+	defer cancel()
+	if err := Until(ctx, interval, what, check); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// True is like Eventually for conditions that are cheap enough to check every millisecond.
+func True(t testing.TB, timeout time.Duration, what string, condition func() bool) {
+	t.Helper()
+	Every(t, time.Millisecond, timeout, what, func(context.Context) error {
+		if !condition() {
+			return errors.New("condition is false")
+		}
+		return nil
+	})
+}

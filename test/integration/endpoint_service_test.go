@@ -1,0 +1,113 @@
+package integration_test
+
+import (
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/test/framework/poll"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// hosted is a Cluster whose control plane runs as Pods behind a Service, which its ClusterEndpoint refers to.
+type hosted struct {
+	*hub
+	cluster  *unstructured.Unstructured
+	endpoint *clusterv1.ClusterEndpoint
+	service  *corev1.Service
+}
+
+// newHosted makes one, whose Service has two ports and a type.
+func (h *hub) newHosted(name string, kind corev1.ServiceType) *hosted {
+	h.t.Helper()
+	port := intstr.FromString("api")
+	out := &hosted{hub: h, cluster: h.newCluster(name, nil), endpoint: h.newEndpoint(name, name, "", 0)}
+	out.endpoint.Spec.ServiceRef = &clusterv1.ServiceReference{Name: name + "-api", Port: &port}
+	out.service = &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: name + "-api"}, Spec: corev1.ServiceSpec{
+		Type: kind, Ports: []corev1.ServicePort{{Name: "konnectivity", Port: 8132}, {Name: "api", Port: 6443}},
+	}}
+	h.Create(h.t, out.cluster, out.endpoint, out.service)
+	return out
+}
+
+// moves has whoever implements load balancers give the Service another address.
+func (o *hosted) moves(address string) {
+	o.t.Helper()
+	poll.Eventually(o.t, soon, "Service "+o.service.Name+" to be at "+address, func(ctx ctx) error {
+		if err := o.API.Get(ctx, client.ObjectKeyFromObject(o.service), o.service); err != nil {
+			return err
+		}
+		o.service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: address}}
+		return o.API.Status().Update(ctx, o.service)
+	})
+}
+
+// inUse has a kubeconfig made of the Cluster's endpoint.
+func (o *hosted) inUse() {
+	o.t.Helper()
+	o.Create(o.t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: o.name, Name: o.cluster.GetName() + "-kubeconfig"}})
+}
+
+// says waits for the condition Surfaced, whose message has texts.
+func (o *hosted) says(want string, texts ...string) {
+	o.t.Helper()
+	message := o.surfaced(o.endpoint, want)
+	for _, text := range texts {
+		if !strings.Contains(message, text) {
+			o.t.Errorf("%s: %q doesn't say %q", want, message, text)
+		}
+	}
+}
+
+// servicesUnread makes one in a hub whose manager may not read its Service.
+func (h *hub) servicesUnread() *hosted {
+	h.t.Helper()
+	h.change(&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-manager"}}, func(o client.Object) {
+		for i, rule := range o.(*rbacv1.ClusterRole).Rules {
+			if slices.Contains(rule.Resources, "services") {
+				o.(*rbacv1.ClusterRole).Rules[i].Verbs = slices.DeleteFunc(slices.Clone(rule.Verbs), func(v string) bool { return v == "get" })
+			}
+		}
+	})
+	out := h.newHosted("hosted", corev1.ServiceTypeLoadBalancer)
+	out.says("False/"+clusterv1.ReasonForbidden, "Service hosted-api", "config/rbac/cluster-api")
+	return out
+}
+
+// follows tells the rest, once the manager may read it: what the Service says reaches the Cluster as what somebody writes into a
+// ClusterEndpoint does. It returns how often each Cluster was to be written.
+func (o *hosted) follows() map[string]int {
+	o.t.Helper()
+	o.says("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
+	o.shows(o.cluster, ":0")
+	o.moves("192.0.2.200")
+	o.says("True/"+clusterv1.ReasonSurfaced, "192.0.2.200:6443", "Service hosted-api")
+	o.shows(o.cluster, "192.0.2.200:6443")
+	if s := o.endpoint.Status; s.Host != "192.0.2.200" || s.Port != 6443 {
+		o.t.Errorf("its status is %+v", s)
+	}
+	return map[string]int{"hosted": 1}
+}
+
+// hostedHere: where the hub is elsewhere, the agent follows Services likewise.
+func (m *managed) hostedHere() {
+	m.t.Helper()
+	o := m.newHosted("hosted", corev1.ServiceTypeLoadBalancer)
+	o.says("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
+	o.moves("192.0.2.200")
+	o.shows(o.cluster, "192.0.2.200:6443")
+	o.says("True/" + clusterv1.ReasonSurfaced)
+	o.inUse()
+	o.moves("192.0.2.201")
+	o.says("False/"+clusterv1.ReasonEndpointConflict, "192.0.2.200:6443", "192.0.2.201:6443")
+	o.Delete(o.t, o.service)
+	o.says("False/"+clusterv1.ReasonServiceNotFound, "keeps 192.0.2.200:6443")
+	o.shows(o.cluster, "192.0.2.200:6443")
+	o.Delete(o.t, o.cluster)
+	o.Delete(o.t, o.endpoint)
+}

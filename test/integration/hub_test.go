@@ -1,0 +1,320 @@
+package integration_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/manager"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// soon is how long anything may take on a machine that is busy, a fresh leader's half minute included.
+const soon = 90 * time.Second
+
+// hub is an API server with our kinds and roles, and as many managers as a scenario starts.
+type hub struct {
+	*kubetest.Cluster
+	t *testing.T
+	// log of the managers.
+	log logText
+	// name of the scenario: of its class, its address pool, its Tenant and the pool of its proxies.
+	name string
+	// proxyLease overrides the Lease timeout of the managers that start later.
+	proxyLease time.Duration
+}
+
+// logText is what the managers said.
+type logText struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logText) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *logText) has(s string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !strings.Contains(l.text.String(), s) {
+		return fmt.Errorf("the log has no %q", s)
+	}
+	return nil
+}
+
+// TestScenarios tells each story on one API server, with a manager of its own that has no
+// more rights than the installed ones.
+func TestScenarios(t *testing.T) {
+	t.Parallel()
+	whole := newHub(t)
+	ran := 0
+	scenarios := map[string]func(*hub){
+		"granted":    granted,
+		"joined":     joined,
+		"refused":    refused,
+		"silent":     silent,
+		"letgo":      letGo,
+		"waiters":    waiters,
+		"narrowed":   narrowed,
+		"quota":      quota,
+		"held":       held,
+		"classless":  classless,
+		"missing":    missing,
+		"restarted":  restarted,
+		"asked":      asked,
+		"elected":    elected,
+		"suspended":  suspended,
+		"retold":     retold,
+		"tenant":     tenantLife,
+		"taken":      namespaceTaken,
+		"targets":    targets,
+		"overlap":    overlap,
+		"quarantine": quarantine,
+		"kept":       kept,
+		"epochs":     epochs,
+		"machines":   machines,
+		"frozen":     frozen,
+		"takenalong": takenAlong,
+		"disputed":   disputed,
+		"restoring":  restoring,
+		"burst":      burst,
+		"changing":   changing,
+		"away":       away,
+		"byservice":  byService,
+		"nametaken":  nameTaken,
+		"technology": technology,
+		"svcquota":   serviceQuota,
+		"onhosts":    onHosts,
+		"everyway":   everyWay,
+		"sharing":    sharing,
+	}
+	for name, scenario := range scenarios {
+		t.Run(name, func(t *testing.T) {
+			ran++
+			h := &hub{Cluster: whole.Cluster, t: t, name: name}
+			defer h.explain()
+			scenario(h)
+		})
+	}
+	if ran == len(scenarios) && !t.Failed() {
+		whole.rightsAreUsed("fairlead-manager")
+	}
+}
+
+// rightsAreUsed: in all scenarios together, the manager was denied nothing, and used each right to write that a ClusterRole of its gives.
+func (h *hub) rightsAreUsed(clusterRole string) {
+	h.t.Helper()
+	h.rightsAreUsedBy("manager", clusterRole)
+}
+
+// rightsAreUsedBy is that of a ServiceAccount fairlead-<who>.
+func (h *hub) rightsAreUsedBy(who, clusterRole string) {
+	h.t.Helper()
+	all, _, err := h.Writes(0)
+	kubetest.Must(h.t, err)
+	used := map[string]bool{}
+	for _, w := range all {
+		if !strings.HasSuffix(w.User, ":fairlead-"+who) {
+			continue
+		}
+		if w.StatusCode == http.StatusForbidden {
+			h.t.Errorf("the %s may not %s %s %s", who, w.Verb, w.Resource, w.Name)
+		}
+		used[w.Verb+" "+w.Resource] = true
+	}
+	role := &rbacv1.ClusterRole{}
+	kubetest.Must(h.t, h.API.Get(h.t.Context(), client.ObjectKey{Name: clusterRole}, role))
+	for _, rule := range role.Rules {
+		for _, resource := range rule.Resources {
+			for _, verb := range rule.Verbs {
+				switch verb {
+				case "get", "list", "watch", "bind":
+					continue
+				}
+				what := verb + " " + resource
+				if !used[what] && (who == "manager" || what != "patch events") { // an event may not come again
+					h.t.Errorf("the %s may %s, and never does", who, what)
+				}
+			}
+		}
+	}
+}
+
+func newHub(t *testing.T) *hub {
+	t.Helper()
+	return &hub{Cluster: kubetest.StartHub(t, testkit.Options{Name: "hub", Audit: true}), t: t}
+}
+
+// manager runs a manager under its own identity until the test ends or stop is called.
+func (h *hub) manager(election app.LeaderElection) (stop func()) {
+	h.t.Helper()
+	cfg := h.ConfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager")
+	// What a failure shows says more than a person wants to read along.
+	log := slog.Handler(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	if testing.Verbose() {
+		log = slog.NewMultiHandler(log, slog.NewTextHandler(os.Stderr, nil))
+	}
+	return kubetest.Run(h.t, "manager", func(ctx ctx) error {
+		return app.RunManagerWith(ctx, cfg, app.ManagerOptions{
+			Logger: slog.New(log), LeaderElection: election,
+			Intervals: manager.Intervals{Poll: time.Second, ProxyLease: h.proxyLease},
+		})
+	})
+}
+
+// condition says why a condition isn't as wanted; a want is Type=Status or Type=Status/Reason.
+func condition(conditions []metav1.Condition, want string) error {
+	kind, rest, _ := strings.Cut(want, "=")
+	status, reason, _ := strings.Cut(rest, "/")
+	return kubetest.CheckCondition(conditions, kind, metav1.ConditionStatus(status), reason)
+}
+
+// waitFor waits for conditions of a LoadBalancer in its present generation.
+func (h *hub) waitFor(l *clusterv1.LoadBalancer, wants ...string) *clusterv1.LoadBalancer {
+	h.t.Helper()
+	kubetest.Wait(h.t, h.API, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
+		for _, want := range wants {
+			if err := condition(l.Status.Conditions, want); err != nil {
+				return err
+			}
+			if c := meta.FindStatusCondition(l.Status.Conditions, strings.Split(want, "=")[0]); c.ObservedGeneration != l.Generation {
+				return fmt.Errorf("%s speaks of generation %d, not %d", c.Type, c.ObservedGeneration, l.Generation)
+			}
+		}
+		return nil
+	})
+	return l
+}
+
+func addressOf(l *clusterv1.LoadBalancer) string {
+	if len(l.Status.Addresses) == 0 {
+		return ""
+	}
+	return l.Status.Addresses[0].Value
+}
+
+// The objects of most scenarios: one class, one pool, one Tenant, all of the scenario's name.
+
+func (h *hub) newClass() *v1alpha1.LoadBalancerClass {
+	return kubetest.ProxyClass(h.name, h.name, h.name)
+}
+
+func (h *hub) newPool(ranges ...string) *v1alpha1.AddressPool {
+	return &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.AddressPoolSpec{Ranges: ranges, Requestable: true}}
+}
+
+// stage creates all three, with one TargetGroup.
+func (h *hub) stage(ranges ...string) {
+	h.t.Helper()
+	h.Create(h.t, h.newPool(ranges...), h.newClass())
+	h.tenant()
+	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
+}
+
+// tenant creates the Tenant and waits for its namespace.
+func (h *hub) tenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
+	h.t.Helper()
+	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
+	for _, f := range change {
+		f(tn)
+	}
+	h.Create(h.t, tn)
+	kubetest.Wait(h.t, h.API, tn, "Ready", func(tn *v1alpha1.Tenant) error { return condition(tn.Status.Conditions, "Ready=True") })
+	return tn
+}
+
+// newLoadBalancer is one as an agent makes it.
+func (h *hub) newLoadBalancer(name string, ports ...int32) *clusterv1.LoadBalancer {
+	l := &clusterv1.LoadBalancer{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: h.name, Name: name, Finalizers: []string{clusterv1.Finalizer},
+			Annotations: map[string]string{v1alpha1.AnnotationOrigin: "Service/default/" + name},
+		},
+		Spec: clusterv1.LoadBalancerSpec{
+			ClassName: h.name,
+			Selector:  &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}},
+		},
+	}
+	for _, p := range ports {
+		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: p, Protocol: clusterv1.ProtocolTCP, TargetPort: 30000 + p%1000})
+	}
+	return l
+}
+
+// loadBalancer creates one.
+func (h *hub) loadBalancer(name string, ports ...int32) *clusterv1.LoadBalancer {
+	h.t.Helper()
+	l := h.newLoadBalancer(name, ports...)
+	h.Create(h.t, l)
+	return l
+}
+
+func (h *hub) newTargetGroup(addresses ...string) *v1alpha1.TargetGroup {
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "nodes-0", Labels: map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}}}
+	for i, a := range addresses {
+		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprintf("node-%d", i), UID: fmt.Sprintf("uid-%d", i), Addresses: []string{a}})
+	}
+	return g
+}
+
+// address is the Address that a LoadBalancer shows.
+func (h *hub) address(l *clusterv1.LoadBalancer) *v1alpha1.Address {
+	h.t.Helper()
+	if addressOf(l) == "" {
+		h.t.Fatalf("LoadBalancer %s shows no address", l.Name)
+	}
+	return &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: addressOf(l)}}
+}
+
+// expire has a person say that an Address's missing holder won't come back. Other scenarios' proxies raise the hub's epoch, and
+// there is no agent here that would note it: the person says that of the Tenant, too.
+func (h *hub) expire(a *v1alpha1.Address) {
+	h.t.Helper()
+	poll.Eventually(h.t, soon, "Address "+a.Name+" to be given up", func(ctx context.Context) error {
+		for _, o := range []client.Object{&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, a} {
+			if err := h.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
+				return err
+			}
+			if o == client.Object(a) && isReleasing(a) == nil {
+				return nil
+			}
+			was := o.DeepCopyObject().(client.Object)
+			annotations := maps.Clone(o.GetAnnotations())
+			if annotations == nil {
+				annotations = map[string]string{}
+			}
+			annotations[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Format(time.RFC3339)
+			o.SetAnnotations(annotations)
+			if err := h.API.Patch(ctx, o, client.MergeFromWithOptions(was, client.MergeFromWithOptimisticLock{})); err != nil {
+				return err
+			}
+		}
+		return isReleasing(a)
+	})
+}
+
+func isReleasing(a *v1alpha1.Address) error {
+	if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ReleasingSince == nil {
+		return fmt.Errorf("phase %s since %v", a.Spec.Phase, a.Spec.ReleasingSince)
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package integration_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// A Tenant goes with all that it has, though its agent goes on writing; nothing of another's is touched; and made again at
+// once, by whoever deleted it by mistake, it gets its addresses back.
+func TestATenantGoesWholeAndComesBack(t *testing.T) {
+	t.Parallel()
+	whole := newHub(t)
+	h := &hub{Cluster: whole.Cluster, t: t, name: "gone"}
+	h.manager(app.LeaderElection{})
+	h.stage("192.0.2.0/28")
+	other := &hub{Cluster: whole.Cluster, t: t, name: "other"}
+	other.tenant()
+	other.Create(other.t, other.newTargetGroup("10.0.1.1"))
+	theirs := other.newLoadBalancer("web", 80)
+	theirs.Spec.ClassName = h.name
+	other.Create(other.t, theirs)
+	p := h.proxy("1")
+	p.run()
+	l := h.loadBalancer("web", 80)
+	h.waitFor(l, "AddressGranted=True")
+	other.waitFor(theirs, "AddressGranted=True")
+	address := addressOf(l)
+	// Something that holds up the namespace's end, so that the next Tenant meets it.
+	keep := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "keep", Finalizers: []string{"example.com/keep"}}}
+	h.Create(h.t, keep)
+	stopAgent := h.stubbornAgent()
+	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
+	h.Delete(h.t, tn)
+	kubetest.Wait(h.t, h.API, tn, "held", func(t *v1alpha1.Tenant) error {
+		return heldBy(t.Status.Conditions, "LoadBalancers of this Tenant are served on: web.")
+	})
+	h.change(tn, func(client.Object) { tn.Spec.Suspend = true })
+	h.WaitDeleted(h.t, tn)
+	stopAgent()
+	for _, o := range []client.Object{
+		&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: address}},
+		&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}},
+		&rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}},
+		&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}},
+	} {
+		h.WaitDeleted(h.t, o)
+	}
+	list := &clusterv1.LoadBalancerList{}
+	if err := h.API.List(t.Context(), list, client.InNamespace(h.name)); err != nil || len(list.Items) > 0 {
+		t.Errorf("%d LoadBalancers are left, %v", len(list.Items), err)
+	}
+	// Again, at once.
+	again := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
+	h.Create(h.t, again)
+	kubetest.Wait(h.t, h.API, again, "waits for the namespace's end", func(t *v1alpha1.Tenant) error {
+		return condition(t.Status.Conditions, "Ready=False/Deleting")
+	})
+	h.change(keep, func(o client.Object) { o.SetFinalizers(nil) })
+	kubetest.Wait(h.t, h.API, again, "Ready", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=True") })
+	next := h.newLoadBalancer("web", 80)
+	next.Spec.Addresses = []string{address}
+	h.Create(h.t, next)
+	if h.waitFor(next, "AddressGranted=True"); addressOf(next) != address {
+		t.Errorf("it had %s, and has %s", address, addressOf(next))
+	}
+	was := theirs.DeepCopy()
+	if err := h.API.Get(t.Context(), client.ObjectKeyFromObject(theirs), theirs); err != nil || theirs.UID != was.UID || addressOf(theirs) != addressOf(was) || theirs.DeletionTimestamp != nil {
+		t.Errorf("another Tenant's LoadBalancer was touched: %v, %+v", err, theirs)
+	}
+}
+
+// stubbornAgent makes its LoadBalancer again whenever it is gone, with the rights that the Tenant's agent has.
+func (h *hub) stubbornAgent() (stop func()) {
+	h.t.Helper()
+	agent := kubetest.Client(h.t, h.ConfigFor(h.t, h.name, v1alpha1.AgentServiceAccount))
+	ctx, cancel := context.WithCancel(h.t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		pace := time.NewTicker(10 * time.Millisecond)
+		defer pace.Stop()
+		for ctx.Err() == nil {
+			<-pace.C
+			err := agent.Create(ctx, h.newLoadBalancer("web", 80))
+			if err == nil || apierrors.IsAlreadyExists(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) || ctx.Err() != nil {
+				continue
+			}
+			if !errors.Is(err, context.Canceled) {
+				h.t.Error(fmt.Errorf("the agent's write: %w", err))
+				return
+			}
+		}
+	}()
+	return func() { cancel(); <-done }
+}
