@@ -21,11 +21,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"github.com/go-logr/logr"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -44,19 +40,17 @@ func TestFooProvider(t *testing.T) {
 }
 
 // newHub is an API server with foo-provider's kinds, and the identity that it is installed with.
-func newHub(t *testing.T) (*testkit.ControlPlane, *rest.Config) {
+func newHub(t *testing.T) (*kubetest.Cluster, *rest.Config) {
 	t.Helper()
-	hub := kubetest.Start(t, testkit.Options{Name: "hub", Audit: true})
-	if err := testkit.Create(t.Context(), hub.RESTConfig(), config.Manifests); err != nil {
-		t.Fatal(err)
-	}
+	hub := kubetest.StartCluster(t, testkit.Options{Name: "hub", Audit: true})
+	kubetest.Must(t, testkit.Create(t.Context(), hub.RESTConfig(), config.Manifests))
 	ctrl.SetLogger(logr.Discard()) // what went wrong is in conditions
-	return hub, identity(t, hub)
+	return hub, hub.ConfigFor(t, "foo-provider-system", "foo-provider")
 }
 
-func newCloud(t *testing.T, hub *testkit.ControlPlane) *balancer.Cloud {
+func newCloud(t *testing.T, hub *kubetest.Cluster) *balancer.Cloud {
 	t.Helper()
-	cloud := balancer.New(balancer.Options{Addresses: netip.PrefixFrom(host(hub, 200), 29)})
+	cloud := balancer.New(balancer.Options{Addresses: netip.PrefixFrom(hub.Address(200), 29)})
 	t.Cleanup(cloud.Close)
 	return cloud
 }
@@ -71,17 +65,17 @@ type place struct {
 }
 
 // here is on this host.
-func here(t *testing.T, hub *testkit.ControlPlane) place {
+func here(t *testing.T, hub *kubetest.Cluster) place {
 	t.Helper()
-	p := place{port: targetPort, first: netip.AddrPortFrom(host(hub, 101), 7443)}
+	p := place{port: targetPort, first: netip.AddrPortFrom(hub.Address(101), 7443)}
 	for n := byte(240); n < 243; n++ {
-		p.members = append(p.members, listen(t, host(hub, n)))
+		p.members = append(p.members, listen(t, hub.Address(n)))
 	}
 	return p
 }
 
 // suite is of a provider of FooLoadBalancers, wherever it is.
-func suite(hub *testkit.ControlPlane, controller *rest.Config, o provider.Options, at place) providertest.Suite {
+func suite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options, at place) providertest.Suite {
 	var mu sync.Mutex
 	next := at.first.Addr()
 	return providertest.Suite{
@@ -99,33 +93,17 @@ func suite(hub *testkit.ControlPlane, controller *rest.Config, o provider.Option
 }
 
 // asPrinted: the proposal's own manifest is taken, and says nothing of the endpoint.
-func asPrinted(t *testing.T, hub *testkit.ControlPlane) {
+func asPrinted(t *testing.T, hub *kubetest.Cluster) {
 	t.Helper()
-	scheme := runtime.NewScheme()
-	if err := api.AddToScheme(scheme); err != nil {
-		t.Fatal(err)
-	}
-	c, err := client.New(hub.RESTConfig(), client.Options{Scheme: scheme})
-	if err != nil {
-		t.Fatal(err)
-	}
-	u := &unstructured.Unstructured{}
-	if err := yaml.Unmarshal([]byte(printed), &u.Object); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Create(t.Context(), u); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, api.AddToScheme(hub.API.Scheme()))
+	u := kubetest.Parse(t, printed)
+	hub.Create(t, u)
 	o := &api.FooLoadBalancer{}
-	if err := c.Get(t.Context(), client.ObjectKeyFromObject(u), o); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, hub.API.Get(t.Context(), client.ObjectKeyFromObject(u), o))
 	if e := o.Spec.Endpoint; e != nil && *e != (clusterv1.Endpoint{}) {
 		t.Errorf("spec.endpoint is %v", e)
 	}
-	if err := c.Delete(t.Context(), u); err != nil {
-		t.Fatal(err)
-	}
+	hub.Delete(t, u)
 }
 
 const printed = `
@@ -140,20 +118,11 @@ spec:
     port:
 `
 
-// host is the n-th address of the hub's own loopback subnet.
-func host(hub *testkit.ControlPlane, n byte) netip.Addr {
-	a := hub.Subnet().Addr().As4()
-	a[3] = n
-	return netip.AddrFrom4(a)
-}
-
 // listen takes connections at an address until the test ends.
 func listen(t *testing.T, a netip.Addr) string {
 	t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(a.String(), strconv.Itoa(targetPort)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() {
 		for {
@@ -167,27 +136,11 @@ func listen(t *testing.T, a netip.Addr) string {
 	return a.String()
 }
 
-// identity is the ServiceAccount that foo-provider is installed with.
-func identity(t *testing.T, hub *testkit.ControlPlane) *rest.Config {
-	t.Helper()
-	file, err := hub.ServiceAccountKubeconfig(t.Context(), "foo-provider-system", "foo-provider")
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg, err := clientcmd.BuildConfigFromFlags("", file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cfg
-}
-
 // onlyItsOwn: the provider wrote objects of its kind and events, and was denied nothing.
-func onlyItsOwn(t *testing.T, hub *testkit.ControlPlane) {
+func onlyItsOwn(t *testing.T, hub *kubetest.Cluster) {
 	t.Helper()
 	all, _, err := hub.Writes(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	wrote := 0
 	for _, w := range all {
 		if !strings.HasSuffix(w.User, ":foo-provider") {

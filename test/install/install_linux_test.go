@@ -65,7 +65,7 @@ func TestInstall(t *testing.T) {
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: public}, spec: {ranges: [`+served.String()+`/32]}}`)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: edge}, spec: {proxy: {pool: edge}, addressPools: [public]}}`)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: `+tenantName+`}, spec: {defaultClass: edge, targetCIDRs: ["`+tenant.Subnet().String()+`"]}}`)
-	agentInHub := hub.agentKubeconfig(t)
+	agentInHub := hub.KubeconfigFor(t, tenantName, "fairlead-agent")
 	agents := []*program{
 		runContainer(t, "agent-1", agentPod, address(tenant, 201), pod(tenant, agentKey, agentPod), "/etc/fairlead/hub/kubeconfig", agentInHub),
 		runContainer(t, "agent-2", agentPod, address(tenant, 202), pod(tenant, agentKey, agentPod), "/etc/fairlead/hub/kubeconfig", agentInHub),
@@ -145,17 +145,6 @@ func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
 		}
 		return nil
 	})
-}
-
-// agentKubeconfig is for the identity that the manager makes with the Tenant.
-func (c *cluster) agentKubeconfig(t *testing.T) string {
-	t.Helper()
-	path := ""
-	poll.Eventually(t, soon, "the agent's identity in the hub", func(ctx context.Context) (err error) {
-		path, err = c.ServiceAccountKubeconfig(ctx, tenantName, "fairlead-agent")
-		return err
-	})
-	return path
 }
 
 // served waits until a Service is served at a port.

@@ -11,6 +11,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // hubRestored: the hub's etcd goes back to an older copy, once with versions that go back too, and once with versions that an
@@ -20,7 +22,7 @@ func hubRestored(t *testing.T, w *world) {
 	for _, bump := range []int{0, 5000} {
 		h := w.waiting(t)
 		saved, err := w.Hub.SaveCopy()
-		must(t, err)
+		kubetest.Must(t, err)
 		giveUp(t, h.holder, "scarce")
 		w.passedOn(t, h, w.all()...)
 		makeService(t, h.holder, "young", "")
@@ -29,7 +31,7 @@ func hubRestored(t *testing.T, w *world) {
 		epoch := w.epoch(t)
 
 		w.window(t, w.all(), [2]int{held, held}, func() {
-			must(t, w.Hub.Restore(t.Context(), saved, bump))
+			kubetest.Must(t, w.Hub.Restore(t.Context(), saved, bump))
 			serves := func(ctx context.Context) error {
 				if err := answers(ctx, h.waiter, h.address, w.all()...); err != nil {
 					return err
@@ -51,7 +53,7 @@ func hubRestored(t *testing.T, w *world) {
 func (w *world) epoch(t *testing.T) int64 {
 	t.Helper()
 	epoch, err := w.Epoch(t.Context())
-	must(t, err)
+	kubetest.Must(t, err)
 	return epoch
 }
 
@@ -60,13 +62,13 @@ func (w *world) untilFollowed(t *testing.T, epoch int64, reason string, meanwhil
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*soon)
 	defer cancel()
-	must(t, w.AwaitFollowed(ctx, epoch, reason, meanwhile))
+	kubetest.Must(t, w.AwaitFollowed(ctx, epoch, reason, meanwhile))
 }
 
 // grantedTo waits until the ledger has an address for that tenant.
 func (w *world) grantedTo(t *testing.T, a netip.Addr, tenant *fleet.Tenant) {
 	t.Helper()
-	eventually(t, soon, fmt.Sprintf("%s to be %s's", a, tenant.Name()), func(ctx context.Context) error { return w.IsGranted(ctx, tenant, a) })
+	poll.Eventually(t, soon, fmt.Sprintf("%s to be %s's", a, tenant.Name()), func(ctx context.Context) error { return w.IsGranted(ctx, tenant, a) })
 }
 
 // grantsAgain sees that a new Service is served, and ends it.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -25,13 +27,13 @@ const byPort = time.Minute
 func nodesWithoutKubeProxy(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	web := &v1.Service{}
-	must(t, tenant.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "web"}, web))
+	kubetest.Must(t, tenant.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "web"}, web))
 	first := tenant.Nodes()[0].Address
 	var listeners []net.Listener
 	var ports []netip.AddrPort
 	open := func(at netip.AddrPort) net.Listener {
 		l, err := net.Listen("tcp", at.String())
-		must(t, err)
+		kubetest.Must(t, err)
 		t.Cleanup(fleet.NewRelay(l, netip.AddrPortFrom(first, at.Port())).Close)
 		return l
 	}
@@ -50,7 +52,7 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 		for _, n := range others {
 			labelNode(t, tenant, n.Name, v1.LabelNodeExcludeBalancers, "true")
 		}
-		eventually(t, byPort, "the nodes of "+tenant.Name()+" to be checked at their ports", func(ctx context.Context) error {
+		poll.Eventually(t, byPort, "the nodes of "+tenant.Name()+" to be checked at their ports", func(ctx context.Context) error {
 			g, err := w.NodesGroup(ctx, tenant)
 			if err == nil && (g.CheckedByPort() == "" || len(g.Spec.Targets) != len(names)) {
 				err = fmt.Errorf("%d, checked by %+v", len(g.Spec.Targets), g.Spec.HealthCheck)
@@ -63,10 +65,10 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 		}
 	})
 	w.window(t, w.all(), [2]int{0, held}, func() {
-		must(t, listeners[1].Close())
+		kubetest.Must(t, listeners[1].Close())
 		w.awaitUnhealthy(t, tenant, names[1], len(w.Proxies))
 		m, err := w.Member(t.Context(), tenant, names[1])
-		must(t, err)
+		kubetest.Must(t, err)
 		if by := fmt.Sprintf("TCP:%d", ports[1].Port()); !strings.Contains(m.Message, by) {
 			t.Errorf("it is found so otherwise than by %s: %s", by, m.Message)
 		}
@@ -80,7 +82,7 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 			w.awaitUse(t, tenant, n.Name)
 		}
 		for _, name := range names {
-			must(t, tenant.API.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
+			kubetest.Must(t, tenant.API.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
 			w.awaitNoTarget(t, tenant, name)
 		}
 	})
@@ -89,7 +91,7 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 // registerNode gives a tenant a Node that nobody runs Pods on.
 func registerNode(t *testing.T, tenant *fleet.Tenant, name string, address netip.Addr) {
 	t.Helper()
-	must(t, tenant.API.Create(t.Context(), &v1.Node{
+	kubetest.Must(t, tenant.API.Create(t.Context(), &v1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       v1.NodeSpec{Unschedulable: true},
 		Status:     v1.NodeStatus{Addresses: []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: address.String()}}},

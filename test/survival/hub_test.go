@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // hubAway: the hub's API server is away for long. Meanwhile a node dies, and every program of ours is restarted. Traffic goes
@@ -22,33 +24,33 @@ func hubAway(t *testing.T, w *world) {
 	early := awaitAddress(t, tenant, "early")
 	var stopped, died time.Time
 	reports := w.measure(t, w.all(), [2]int{held, held}, func() {
-		must(t, w.Hub.StopAPIServer(t.Context()))
+		kubetest.Must(t, w.Hub.StopAPIServer(t.Context()))
 		stopped = time.Now()
 		makeService(t, tenant, "late", "")
 		giveUp(t, tenant, "early")
 		pause(t, away/4)
 
 		died = time.Now()
-		must(t, tenant.KillNode(t.Context(), node))
+		kubetest.Must(t, tenant.KillNode(t.Context(), node))
 		pause(t, noticed)
 
 		for _, p := range w.Proxies {
-			must(t, p.Restart(t.Context()))
-			eventually(t, soon, p.Name+" to serve from its file", func(ctx context.Context) error { return ready(ctx, p) })
+			kubetest.Must(t, p.Restart(t.Context()))
+			poll.Eventually(t, soon, p.Name+" to serve from its file", func(ctx context.Context) error { return ready(ctx, p) })
 		}
-		must(t, w.Manager.Restart(t.Context()))
+		kubetest.Must(t, w.Manager.Restart(t.Context()))
 		for _, t2 := range w.Tenants {
-			must(t, t2.Agent.Restart(t.Context()))
+			kubetest.Must(t, t2.Agent.Restart(t.Context()))
 		}
 		pause(t, time.Until(stopped.Add(away)))
 
-		if a, err := addressOf(t.Context(), tenant, "late"); err == nil {
+		if a, err := tenant.ServiceAddress(t.Context(), "late"); err == nil {
 			t.Errorf("late got %s while the hub was away: the claim could not fail", a)
 		}
 		if err := answers(t.Context(), tenant, early, w.all()...); err != nil {
 			t.Errorf("what no proxy could know to be given up has stopped: %s", err)
 		}
-		must(t, w.Hub.StartAPIServer(t.Context()))
+		kubetest.Must(t, w.Hub.StartAPIServer(t.Context()))
 		awaitAnswers(t, tenant, awaitAddress(t, tenant, "late"), w.all()...)
 		awaitRefusal(t, early, w.all()...)
 	})
@@ -59,7 +61,7 @@ func hubAway(t *testing.T, w *world) {
 	}
 	w.nothingFailed(t, &reports[1])
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, tenant.ReviveNode(t.Context(), node))
+		kubetest.Must(t, tenant.ReviveNode(t.Context(), node))
 		w.awaitState(t, tenant, node, "", "")
 	})
 	deleteService(t, tenant, "late")

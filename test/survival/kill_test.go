@@ -13,6 +13,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -35,7 +37,7 @@ func killedParts(t *testing.T, w *world) {
 				pause(t, look)
 				continue
 			}
-			must(t, v.Kill())
+			kubetest.Must(t, v.Kill())
 			kills[v.Name()]++
 			makeService(t, tenant, churned(last+1), "")
 			deleteService(t, tenant, churned(last))
@@ -61,7 +63,7 @@ func churned(i int) string { return fmt.Sprintf("churned-%d", i) }
 // awaitAddresses waits until a tenant has so many addresses and LoadBalancers, all Granted.
 func (w *world) awaitAddresses(t *testing.T, tenant *fleet.Tenant, want int) {
 	t.Helper()
-	eventually(t, 2*soon, fmt.Sprintf("%s to have %d addresses", tenant.Name(), want), func(ctx context.Context) error {
+	poll.Eventually(t, 2*soon, fmt.Sprintf("%s to have %d addresses", tenant.Name(), want), func(ctx context.Context) error {
 		addresses, balancers := &v1alpha1.AddressList{}, &clusterv1.LoadBalancerList{}
 		if err := w.Hub.API.List(ctx, addresses); err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -40,11 +41,11 @@ func leaderOverlap(t *testing.T, w *world) {
 	b := newBook(t, w)
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		b.churn(t, contended/2)
-		must(t, w.Manager.Process.Pause())
+		kubetest.Must(t, w.Manager.Process.Pause())
 		w.churn(t, 0, func() {})
 		taken := awaitLeader(t, w, leader)
 		w.churn(t, 1, func() {})
-		must(t, w.Manager.Process.Resume())
+		kubetest.Must(t, w.Manager.Process.Resume())
 		b.churn(t, contended)
 		if now := awaitLeader(t, w, ""); now != taken {
 			t.Errorf("%s leads, and %s did when the first was let go on", now, taken)
@@ -61,7 +62,7 @@ func leaderOverlap(t *testing.T, w *world) {
 			deleteService(t, tenant, contender(i))
 		}
 	}
-	must(t, second.Kill())
+	kubetest.Must(t, second.Kill())
 	awaitLeader(t, w, leaderOf(t, w))
 }
 
@@ -74,8 +75,8 @@ func (w *world) contend(t *testing.T) {
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contended"}}
 	class.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge"}
 	class.Spec.AddressPools = []string{pool.Name}
-	must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), pool)))
-	must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), class)))
+	kubetest.Must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), pool)))
+	kubetest.Must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), class)))
 	for _, tenant := range w.Tenants {
 		for i := range contenders {
 			makeService(t, tenant, contender(i), class.Name)
@@ -109,14 +110,14 @@ func (w *world) churn(t *testing.T, round int, between func()) {
 func leaderOf(t *testing.T, w *world) string {
 	t.Helper()
 	l := &coordinationv1.Lease{}
-	must(t, w.Hub.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: app.ManagerLease}, l))
+	kubetest.Must(t, w.Hub.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: app.ManagerLease}, l))
 	return ptr.Deref(l.Spec.HolderIdentity, "")
 }
 
 // awaitLeader waits for a manager that leads, and is another than that one.
 func awaitLeader(t *testing.T, w *world, other string) (name string) {
 	t.Helper()
-	eventually(t, soon, "a manager to lead", func(context.Context) error {
+	poll.Eventually(t, soon, "a manager to lead", func(context.Context) error {
 		if name = leaderOf(t, w); name == "" || name == other {
 			return fmt.Errorf("it is %q", name)
 		}
@@ -129,11 +130,11 @@ func awaitLeader(t *testing.T, w *world, other string) (name string) {
 func (w *world) secondManager(t *testing.T) *testkit.Process {
 	t.Helper()
 	kubeconfig, err := w.Hub.ServiceAccountKubeconfig(t.Context(), v1alpha1.SystemNamespace, "fairlead-manager")
-	must(t, err)
+	kubetest.Must(t, err)
 	p, err := testkit.StartProcess(testkit.Command{
 		Name: "second manager", Path: w.self, Args: []string{"manager", "--kubeconfig=" + kubeconfig}, Log: filepath.Join(w.Dir, "manager-2.log"),
 	})
-	must(t, err)
+	kubetest.Must(t, err)
 	t.Cleanup(func() {
 		if err := p.Kill(); err != nil {
 			t.Error(err)
@@ -156,7 +157,7 @@ type book struct {
 func newBook(t *testing.T, w *world) *book {
 	t.Helper()
 	watcher, err := w.Hub.API.Watch(t.Context(), &v1alpha1.AddressList{})
-	must(t, err)
+	kubetest.Must(t, err)
 	b := &book{w: w, watch: watcher, done: make(chan struct{}), grants: map[string][]string{}}
 	go func() {
 		defer close(b.done)
@@ -208,7 +209,7 @@ func (b *book) note(a *v1alpha1.Address, event watch.EventType, phase map[string
 func (b *book) churn(t *testing.T, passed int) {
 	t.Helper()
 	round := 0
-	eventually(t, 2*soon, fmt.Sprintf("%d grants to pass an address on", passed), func(context.Context) error {
+	poll.Eventually(t, 2*soon, fmt.Sprintf("%d grants to pass an address on", passed), func(context.Context) error {
 		before := b.granted()
 		b.w.churn(t, round, func() {
 			// Where none of those that went had an address, nobody gets one.
@@ -266,11 +267,11 @@ func (b *book) close() (grants, passed int) {
 // else shows it; and that the ledger never had two.
 func (b *book) settle(t *testing.T) {
 	t.Helper()
-	eventually(t, 2*soon, "each contended address to be one Service's", func(ctx context.Context) error {
+	poll.Eventually(t, 2*soon, "each contended address to be one Service's", func(ctx context.Context) error {
 		shown := map[string]string{}
 		for _, tenant := range b.w.Tenants {
 			for i := range contenders {
-				a, err := addressOf(ctx, tenant, contender(i))
+				a, err := tenant.ServiceAddress(ctx, contender(i))
 				if err != nil {
 					continue
 				}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
@@ -28,7 +30,7 @@ func blindProxy(t *testing.T, w *world) {
 	in := hostOf(w.Proxies[0].Process)
 	t.Cleanup(func() { _ = in.nft("delete table inet survival") }) // again, where a claim fails before
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, in.nft("table inet survival { chain out { type filter hook output priority -10; ip daddr 10.20.0.0/16 drop; ip6 daddr fd00:20::/32 drop; }; }"))
+		kubetest.Must(t, in.nft("table inet survival { chain out { type filter hook output priority -10; ip daddr 10.20.0.0/16 drop; ip6 daddr fd00:20::/32 drop; }; }"))
 		for _, tenant := range w.Tenants {
 			for _, node := range tenant.Nodes() {
 				w.awaitUnhealthy(t, tenant, node.Name, 1)
@@ -37,7 +39,7 @@ func blindProxy(t *testing.T, w *world) {
 		throughout(t, 5*time.Second, "all stays Programmed", w.programmed)
 		makeService(t, w.Tenants[0], "meanwhile", "")
 		awaitAnswers(t, w.Tenants[0], awaitAddress(t, w.Tenants[0], "meanwhile"), w.all()...)
-		must(t, in.nft("delete table inet survival"))
+		kubetest.Must(t, in.nft("delete table inet survival"))
 		for _, tenant := range w.Tenants {
 			for _, node := range tenant.Nodes() {
 				w.awaitState(t, tenant, node.Name, "", "")
@@ -57,7 +59,7 @@ func hangingNode(t *testing.T, w *world) {
 	var hung time.Time
 	reports := w.measure(t, w.all(), [2]int{held, held}, func() {
 		hung = time.Now()
-		must(t, in.nft(fmt.Sprintf("table inet survival { chain in { type filter hook input priority -10; ip daddr %s drop; }; }", node.Address)))
+		kubetest.Must(t, in.nft(fmt.Sprintf("table inet survival { chain in { type filter hook input priority -10; ip daddr %s drop; }; }", node.Address)))
 		pause(t, noticed)
 		w.awaitUnhealthy(t, tenant, node.Name, len(w.Proxies))
 	})
@@ -69,7 +71,7 @@ func hangingNode(t *testing.T, w *world) {
 	}
 	w.nothingFailed(t, &reports[1])
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, in.nft("delete table inet survival"))
+		kubetest.Must(t, in.nft("delete table inet survival"))
 		w.awaitState(t, tenant, node.Name, "", "")
 	})
 }
@@ -97,14 +99,14 @@ func stoppedNode(t *testing.T, w *world) {
 		}
 		w.awaitState(t, tenant, name, "", "")
 	})
-	must(t, tenant.API.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
+	kubetest.Must(t, tenant.API.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
 	w.awaitNoTarget(t, tenant, name)
 }
 
 // awaitUse waits until each proxy has sent connections to a node.
 func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
-	eventually(t, soon, "each proxy to use "+node, func(ctx context.Context) error {
+	poll.Eventually(t, soon, "each proxy to use "+node, func(ctx context.Context) error {
 		for _, p := range w.Proxies {
 			if err := answers(ctx, tenant, w.web[0], w.all()...); err != nil {
 				return err
@@ -125,7 +127,7 @@ func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
 func (w *world) awaitUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, proxies int) {
 	t.Helper()
 	prefix := fmt.Sprintf("Found so by %d of ", proxies)
-	eventually(t, soon, fmt.Sprintf("%s of %s to be unhealthy for %d proxies", node, tenant.Name(), proxies), func(ctx context.Context) error {
+	poll.Eventually(t, soon, fmt.Sprintf("%s of %s to be unhealthy for %d proxies", node, tenant.Name(), proxies), func(ctx context.Context) error {
 		m, err := w.Member(ctx, tenant, node)
 		if err == nil && (m.State != "unhealthy" || !strings.HasPrefix(m.Message, prefix)) {
 			err = fmt.Errorf("it is %q: %s", m.State, m.Message)
@@ -136,7 +138,7 @@ func (w *world) awaitUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, 
 
 func (w *world) awaitNoTarget(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
-	eventually(t, soon, node+" to be no target any more", func(ctx context.Context) error {
+	poll.Eventually(t, soon, node+" to be no target any more", func(ctx context.Context) error {
 		is, err := w.isTarget(ctx, tenant, node)
 		if err == nil && is {
 			err = errors.New("it is one")
@@ -154,7 +156,7 @@ func (w *world) anotherNode(t *testing.T, tenant *fleet.Tenant) (string, []*flee
 	b[3] = 9
 	address := netip.AddrFrom4(b)
 	web := &v1.Service{}
-	must(t, tenant.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "web"}, web))
+	kubetest.Must(t, tenant.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "web"}, web))
 	var relays []*fleet.Relay
 	for _, port := range []uint16{uint16(web.Spec.Ports[0].NodePort), 10256} {
 		relays = append(relays, startRelay(t, netip.AddrPortFrom(address, port), netip.AddrPortFrom(first, port)))

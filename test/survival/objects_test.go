@@ -14,6 +14,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
@@ -34,10 +36,10 @@ const (
 func (w *world) serveWeb(t *testing.T) {
 	t.Helper()
 	for _, tenant := range w.Tenants {
-		must(t, w.ApplyExample(t.Context(), tenant.Cluster, "web.yaml"))
+		kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, "web.yaml"))
 	}
 	for _, tenant := range w.Tenants {
-		eventually(t, soon, "the Pods of "+tenant.Name(), func(ctx context.Context) error {
+		poll.Eventually(t, soon, "the Pods of "+tenant.Name(), func(ctx context.Context) error {
 			d := &appsv1.Deployment{}
 			if err := tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "web"}, d); err != nil {
 				return err
@@ -56,11 +58,11 @@ func (w *world) serveWeb(t *testing.T) {
 // makeService makes a Service, once one of the same name that was deleted is gone.
 func makeService(t *testing.T, tenant *fleet.Tenant, name, class string) {
 	t.Helper()
-	eventually(t, soon, fmt.Sprintf("%s's Service %s to be made", tenant.Name(), name), func(ctx context.Context) error {
+	poll.Eventually(t, soon, fmt.Sprintf("%s's Service %s to be made", tenant.Name(), name), func(ctx context.Context) error {
 		old := &v1.Service{}
 		err := tenant.API.Create(ctx, fleet.WebService(name, class))
 		if !apierrors.IsAlreadyExists(err) {
-			must(t, err)
+			kubetest.Must(t, err)
 			return nil
 		}
 		if err := tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, old); err == nil && old.DeletionTimestamp == nil {
@@ -72,33 +74,21 @@ func makeService(t *testing.T, tenant *fleet.Tenant, name, class string) {
 
 func deleteService(t *testing.T, tenant *fleet.Tenant, name string) {
 	t.Helper()
-	must(t, tenant.API.Delete(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}))
+	kubetest.Must(t, tenant.API.Delete(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}))
 }
 
 // giveUp turns a Service into one of type NodePort: it has no address any more, and who still sends to its node ports is answered.
 func giveUp(t *testing.T, tenant *fleet.Tenant, name string) {
 	t.Helper()
-	must(t, tenant.API.Patch(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}},
+	kubetest.Must(t, tenant.API.Patch(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}},
 		client.RawPatch(types.MergePatchType, []byte(`{"spec":{"type":"NodePort","loadBalancerClass":null}}`))))
-}
-
-// addressOf returns the address in a Service's status, or an error if there is none.
-func addressOf(ctx context.Context, tenant *fleet.Tenant, name string) (netip.Addr, error) {
-	s := &v1.Service{}
-	if err := tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, s); err != nil {
-		return netip.Addr{}, err
-	}
-	for _, i := range s.Status.LoadBalancer.Ingress {
-		return netip.ParseAddr(i.IP)
-	}
-	return netip.Addr{}, fmt.Errorf("service %s of %s has no address", name, tenant.Name())
 }
 
 func awaitAddress(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 	t.Helper()
 	a := netip.Addr{}
-	eventually(t, soon, fmt.Sprintf("%s's Service %s to get an address", tenant.Name(), name), func(ctx context.Context) (err error) {
-		a, err = addressOf(ctx, tenant, name)
+	poll.Eventually(t, soon, fmt.Sprintf("%s's Service %s to get an address", tenant.Name(), name), func(ctx context.Context) (err error) {
+		a, err = tenant.ServiceAddress(ctx, name)
 		return err
 	})
 	return a
@@ -116,7 +106,7 @@ func answers(ctx context.Context, tenant *fleet.Tenant, a netip.Addr, fronts ...
 
 func awaitAnswers(t *testing.T, tenant *fleet.Tenant, a netip.Addr, fronts ...front) {
 	t.Helper()
-	eventually(t, soon, fmt.Sprintf("%s to answer for %s", a, tenant.Name()), func(ctx context.Context) error { return answers(ctx, tenant, a, fronts...) })
+	poll.Eventually(t, soon, fmt.Sprintf("%s to answer for %s", a, tenant.Name()), func(ctx context.Context) error { return answers(ctx, tenant, a, fronts...) })
 }
 
 // refuses tells whether each front refuses.
@@ -132,7 +122,7 @@ func refuses(ctx context.Context, a netip.Addr, fronts ...front) error {
 
 func awaitRefusal(t *testing.T, a netip.Addr, fronts ...front) {
 	t.Helper()
-	eventually(t, soon, fmt.Sprintf("%s to refuse", a), func(ctx context.Context) error { return refuses(ctx, a, fronts...) })
+	poll.Eventually(t, soon, fmt.Sprintf("%s to refuse", a), func(ctx context.Context) error { return refuses(ctx, a, fronts...) })
 }
 
 // annotateNode sets an annotation of a Node, or takes it away where value is nil.
@@ -150,8 +140,8 @@ func labelNode(t *testing.T, tenant *fleet.Tenant, node, label string, value any
 func patchNode(t *testing.T, tenant *fleet.Tenant, node, field, key string, value any) {
 	t.Helper()
 	text, err := json.Marshal(map[string]any{"metadata": map[string]any{field: map[string]any{key: value}}})
-	must(t, err)
-	must(t, tenant.API.Patch(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, client.RawPatch(types.MergePatchType, text)))
+	kubetest.Must(t, err)
+	kubetest.Must(t, tenant.API.Patch(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, client.RawPatch(types.MergePatchType, text)))
 }
 
 // isTarget tells whether the hub has a tenant's node as a target.
@@ -163,7 +153,7 @@ func (w *world) isTarget(ctx context.Context, tenant *fleet.Tenant, node string)
 // awaitState waits until the hub says that of a tenant's node, with that message.
 func (w *world) awaitState(t *testing.T, tenant *fleet.Tenant, node, state, message string) {
 	t.Helper()
-	eventually(t, soon, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
+	poll.Eventually(t, soon, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
 		return w.IsMember(ctx, tenant, node, state, message)
 	})
 }
@@ -171,7 +161,7 @@ func (w *world) awaitState(t *testing.T, tenant *fleet.Tenant, node, state, mess
 // fence sets a Proxy's fence; reason "": takes it away.
 func (w *world) fence(t *testing.T, proxy, reason string) {
 	t.Helper()
-	must(t, w.tryFence(t, proxy, reason))
+	kubetest.Must(t, w.tryFence(t, proxy, reason))
 }
 
 // tryFence is fence, which the hub may refuse.
@@ -186,7 +176,7 @@ func (w *world) tryFence(t *testing.T, proxy, reason string) error {
 // awaitProxy waits until a Proxy has that reason in its condition Ready.
 func (w *world) awaitProxy(t *testing.T, proxy, reason string) {
 	t.Helper()
-	eventually(t, soon, proxy+" to be "+reason, func(ctx context.Context) error {
+	poll.Eventually(t, soon, proxy+" to be "+reason, func(ctx context.Context) error {
 		p := &v1alpha1.Proxy{}
 		if err := w.Hub.API.Get(ctx, client.ObjectKey{Name: proxy}, p); err != nil {
 			return err

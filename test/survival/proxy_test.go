@@ -14,6 +14,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
@@ -50,23 +52,23 @@ func (x *extra) at(a netip.Addr) netip.Addr {
 func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 	t.Helper()
 	account := &v1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}}
-	must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), account)))
+	kubetest.Must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), account)))
 	kubeconfig, err := w.Hub.ServiceAccountKubeconfig(t.Context(), account.Namespace, account.Name)
-	must(t, err)
+	kubetest.Must(t, err)
 	state, err := os.MkdirTemp(w.Dir, name+"-")
-	must(t, err)
+	kubetest.Must(t, err)
 	metrics := netip.AddrPortFrom(w.hubAddress(block), 9400)
 	relayed := filepath.Join(state, "kubeconfig")
 	x := &extra{Relay: startRelay(t, netip.MustParseAddrPort("127.0.0.1:0"), w.Hub.APIServerAddress()), name: name, block: block, state: state, metrics: &fleet.Proxy{Program: &fleet.Program{Name: name}, Metrics: metrics}}
 	served := w.Network.Served()
-	must(t, x.Kubeconfig(kubeconfig, relayed))
+	kubetest.Must(t, x.Kubeconfig(kubeconfig, relayed))
 	x.command = testkit.Command{
 		Name: name, Path: w.self, Log: filepath.Join(w.Dir, fmt.Sprintf("%s-%d.log", name, block)),
 		Args: []string{"proxy", "--name=" + name, "--pool=" + fleet.ProxyPool, "--kubeconfig=" + relayed, "--state-dir=" + x.state,
 			"--metrics-address=" + metrics.String(), fmt.Sprintf("--bind-as=%s=%s", served, netip.PrefixFrom(x.at(served.Addr()), served.Bits()))},
 	}
 	x.process, err = testkit.StartProcess(x.command)
-	must(t, err)
+	kubetest.Must(t, err)
 	t.Cleanup(func() {
 		if err := x.process.Kill(); err != nil {
 			t.Error(err)
@@ -81,7 +83,7 @@ func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 // awaitFiled waits until its file has an address: what is added comes there within a second.
 func (x *extra) awaitFiled(t *testing.T, a netip.Addr) {
 	t.Helper()
-	eventually(t, soon, "the file of "+x.name+" to have "+a.String(), func(context.Context) error {
+	poll.Eventually(t, soon, "the file of "+x.name+" to have "+a.String(), func(context.Context) error {
 		text, err := os.ReadFile(filepath.Join(x.state, x.name+".last-good"))
 		if err == nil && !strings.Contains(string(text), fmt.Sprintf(`"address":%q`, a)) {
 			err = errors.New("it has not")

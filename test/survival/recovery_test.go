@@ -11,6 +11,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,13 +47,13 @@ func TestEachDataplane(t *testing.T) {
 
 func mergePatch(t *testing.T, tenant *fleet.Tenant, o client.Object, patch string) {
 	t.Helper()
-	must(t, tenant.API.Patch(t.Context(), o, client.RawPatch(types.MergePatchType, []byte(patch))))
+	kubetest.Must(t, tenant.API.Patch(t.Context(), o, client.RawPatch(types.MergePatchType, []byte(patch))))
 }
 
 func (w *world) waitForService(t *testing.T, tenant *fleet.Tenant, name string) *v1.Service {
 	t.Helper()
 	service, err := w.WaitForService(t.Context(), tenant, name)
-	must(t, err)
+	kubetest.Must(t, err)
 	return service
 }
 
@@ -62,7 +64,7 @@ func nodeScaleDown(t *testing.T, w *world) {
 	node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: tenant.Nodes()[2].Name}}
 	w.waitForService(t, tenant, "web")
 	open, err := traffic.Hold(t.Context(), w.services(w.all(), [2]int{held, 0})[0])
-	must(t, err)
+	kubetest.Must(t, err)
 	defer open.Close()
 	draining := func(ctx context.Context) error {
 		target, err := w.Member(ctx, tenant, node.Name)
@@ -73,16 +75,16 @@ func nodeScaleDown(t *testing.T, w *world) {
 	}
 	w.window(t, w.all(), [2]int{0, held}, func() {
 		mergePatch(t, tenant, node, `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-		eventually(t, soon, "the drain to start", draining)
+		poll.Eventually(t, soon, "the drain to start", draining)
 		throughout(t, 3*time.Second, "the drain waits for open connections", draining)
 		if lost := open.Lost(); len(lost) > 0 {
 			t.Errorf("the drain broke connections: %v", lost)
 		}
 		open.Close()
 		w.awaitState(t, tenant, node.Name, "drained", "")
-		must(t, tenant.KillNode(t.Context(), node.Name))
+		kubetest.Must(t, tenant.KillNode(t.Context(), node.Name))
 	})
-	must(t, tenant.ReviveNode(t.Context(), node.Name))
+	kubetest.Must(t, tenant.ReviveNode(t.Context(), node.Name))
 	w.waitForService(t, tenant, "web")
 	mergePatch(t, tenant, node, `{"spec":{"taints":null}}`)
 	w.awaitState(t, tenant, node.Name, "", "")
@@ -96,22 +98,22 @@ func nodeCrashWithRetries(t *testing.T, w *world) {
 	attempts := func() (counts [2]float64) {
 		for i, proxy := range w.Proxies {
 			n, err := proxy.Connects(t.Context(), tenant.Name(), node)
-			must(t, err)
+			kubetest.Must(t, err)
 			counts[i] = n
 		}
 		return counts
 	}
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		w.awaitUse(t, tenant, node)
-		must(t, tenant.KillNode(t.Context(), node))
+		kubetest.Must(t, tenant.KillNode(t.Context(), node))
 		pause(t, 2*time.Second)
 		before := attempts()
 		pause(t, 5*time.Second)
 		if now := attempts(); now != before {
 			t.Errorf("connection attempts to the stopped node rose from %v to %v", before, now)
 		}
-		must(t, tenant.ReviveNode(t.Context(), node))
-		eventually(t, soon, "both proxies to use the node again", func(context.Context) error {
+		kubetest.Must(t, tenant.ReviveNode(t.Context(), node))
+		poll.Eventually(t, soon, "both proxies to use the node again", func(context.Context) error {
 			if now := attempts(); now[0] <= before[0] || now[1] <= before[1] {
 				return fmt.Errorf("connection attempts went from %v to %v", before, now)
 			}
@@ -127,10 +129,10 @@ func nodeCrashWithoutRetries(t *testing.T, w *world) {
 	var from, to time.Time
 	reports := w.measure(t, w.all(), [2]int{held, held}, func() {
 		from = time.Now()
-		must(t, tenant.KillNode(t.Context(), node))
+		kubetest.Must(t, tenant.KillNode(t.Context(), node))
 		to = time.Now().Add(detectionTime)
 		pause(t, detectionTime+traffic.After)
-		must(t, tenant.ReviveNode(t.Context(), node))
+		kubetest.Must(t, tenant.ReviveNode(t.Context(), node))
 		w.awaitState(t, tenant, node, "", "")
 	})
 	w.onlyBetween(t, &reports[0], from, to)
@@ -147,7 +149,7 @@ func proxyDisconnected(t *testing.T, w *world) {
 	w.window(t, w.all(), [2]int{0, held}, func() {
 		proxy.CutOff()
 		w.whileSilent(t, h, node, proxy.Name, w.Proxies[0])
-		must(t, answers(t.Context(), h.holder, h.address, proxy))
+		kubetest.Must(t, answers(t.Context(), h.holder, h.address, proxy))
 		proxy.Reconnect()
 		w.awaitState(t, h.holder, node, "drained", "")
 		w.passedOn(t, h, w.all()...)
@@ -164,9 +166,9 @@ func hubReplaced(t *testing.T, w *world) {
 	recent, epoch := awaitAddress(t, tenant, "recent"), w.epoch(t)
 	responds := func(ctx context.Context) error { return answers(ctx, tenant, recent, w.all()...) }
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, w.Hub.Empty(t.Context()))
+		kubetest.Must(t, w.Hub.Empty(t.Context()))
 		throughout(t, 3*time.Second, "the Service responds", responds)
-		must(t, w.Reinstall(t.Context()))
+		kubetest.Must(t, w.Reinstall(t.Context()))
 		w.untilFollowed(t, epoch, v1alpha1.ReasonHubReplaced, responds)
 		w.grantedTo(t, recent, tenant)
 		for i, tenant := range w.Tenants {
@@ -183,12 +185,12 @@ func hubReplaced(t *testing.T, w *world) {
 func tenantReplaced(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	before, err := w.LoadBalancerOf(t.Context(), tenant, "web")
-	must(t, err)
+	kubetest.Must(t, err)
 	var from, to time.Time
 	reports := w.measure(t, w.all(), [2]int{0, held}, func() {
 		from = time.Now()
-		must(t, w.ReplaceTenant(t.Context(), tenant, func() {
-			eventually(t, soon, "the agent to retain the LoadBalancer", func(ctx context.Context) error {
+		kubetest.Must(t, w.ReplaceTenant(t.Context(), tenant, func() {
+			poll.Eventually(t, soon, "the agent to retain the LoadBalancer", func(ctx context.Context) error {
 				l, err := w.LoadBalancerOf(ctx, tenant, "web")
 				if err == nil && l.Annotations[v1alpha1.AnnotationHeldUntil] == "" {
 					return errors.New("the annotation is missing")
@@ -197,7 +199,7 @@ func tenantReplaced(t *testing.T, w *world) {
 			})
 		}))
 		w.waitForService(t, tenant, "web")
-		eventually(t, soon, "20 consecutive responses", func(ctx context.Context) (err error) {
+		poll.Eventually(t, soon, "20 consecutive responses", func(ctx context.Context) (err error) {
 			for i := 0; i < 20 && err == nil; i++ {
 				err = answers(ctx, tenant, w.web[0], w.all()...)
 			}
@@ -209,7 +211,7 @@ func tenantReplaced(t *testing.T, w *world) {
 	w.nothingFailed(t, &reports[1])
 	w.grantedTo(t, w.web[0], tenant)
 	after, err := w.LoadBalancerOf(t.Context(), tenant, "web")
-	must(t, err)
+	kubetest.Must(t, err)
 	if after.UID != before.UID {
 		t.Error("the LoadBalancer was recreated")
 	}

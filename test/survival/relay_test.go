@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
 // startRelay lives as long as the test.
 func startRelay(t *testing.T, at, to netip.AddrPort) *fleet.Relay {
 	t.Helper()
 	l, err := net.Listen("tcp", at.String())
-	must(t, err)
+	kubetest.Must(t, err)
 	r := fleet.NewRelay(l, to)
 	t.Cleanup(r.Close)
 	return r

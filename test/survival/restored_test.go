@@ -11,6 +11,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -20,12 +22,12 @@ import (
 func tenantRestored(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	saved, err := tenant.SaveCopy()
-	must(t, err)
+	kubetest.Must(t, err)
 	makeService(t, tenant, "young", "")
 	a := awaitAddress(t, tenant, "young")
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, tenant.Restore(t.Context(), saved, 1000))
-		eventually(t, soon, "the LoadBalancer of young to be held", func(ctx context.Context) error {
+		kubetest.Must(t, tenant.Restore(t.Context(), saved, 1000))
+		poll.Eventually(t, soon, "the LoadBalancer of young to be held", func(ctx context.Context) error {
 			list := &clusterv1.LoadBalancerList{}
 			if err := w.Hub.API.List(ctx, list, client.InNamespace(tenant.Name())); err != nil {
 				return err
@@ -58,24 +60,24 @@ func tenantRestored(t *testing.T, w *world) {
 func secondCluster(t *testing.T, w *world) {
 	tenant, other := w.Tenants[0], w.Tenants[1]
 	hub, err := w.Hub.ServiceAccountKubeconfig(t.Context(), tenant.Name(), v1alpha1.AgentServiceAccount)
-	must(t, err)
+	kubetest.Must(t, err)
 	own, err := other.ServiceAccountKubeconfig(t.Context(), v1alpha1.SystemNamespace, "fairlead-agent")
-	must(t, err)
+	kubetest.Must(t, err)
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		before := w.written(t, tenant.Name())
 		p, err := testkit.StartProcess(testkit.Command{
 			Name: "agent of another cluster", Path: w.self, Log: filepath.Join(w.Dir, "agent-other.log"),
 			Args: []string{"agent", "--tenant=" + tenant.Name(), "--hub-kubeconfig=" + hub, "--kubeconfig=" + own},
 		})
-		must(t, err)
-		eventually(t, soon, "the Tenant to say that another cluster came", func(ctx context.Context) error {
+		kubetest.Must(t, err)
+		poll.Eventually(t, soon, "the Tenant to say that another cluster came", func(ctx context.Context) error {
 			return w.says(ctx, tenant, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonOtherCluster)
 		})
 		pause(t, 3*time.Second)
 		if now := w.written(t, tenant.Name()); now != before {
 			t.Errorf("what the tenant had in the hub was %s, and is %s", before, now)
 		}
-		must(t, p.Kill())
+		kubetest.Must(t, p.Kill())
 	})
 }
 
@@ -83,8 +85,8 @@ func secondCluster(t *testing.T, w *world) {
 func (w *world) written(t *testing.T, namespace string) string {
 	t.Helper()
 	balancers, groups, text := &clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}, ""
-	must(t, w.Hub.API.List(t.Context(), balancers, client.InNamespace(namespace)))
-	must(t, w.Hub.API.List(t.Context(), groups, client.InNamespace(namespace)))
+	kubetest.Must(t, w.Hub.API.List(t.Context(), balancers, client.InNamespace(namespace)))
+	kubetest.Must(t, w.Hub.API.List(t.Context(), groups, client.InNamespace(namespace)))
 	for _, o := range balancers.Items {
 		text += fmt.Sprintf("%s %s %d; ", o.Name, o.UID, o.Generation)
 	}

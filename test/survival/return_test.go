@@ -10,6 +10,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -28,15 +30,15 @@ func returnedProxy(t *testing.T, w *world) {
 	h, node := w.waiting(t), w.Tenants[0].Nodes()[1].Name
 	awaitAnswers(t, h.holder, h.address, x)
 	x.awaitFiled(t, h.address)
-	must(t, x.process.Kill())
+	kubetest.Must(t, x.process.Kill())
 	labelNode(t, h.holder, node, excluded, "")
 	giveUp(t, h.holder, "scarce")
 	w.awaitNoTarget(t, h.holder, node)
-	eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
+	poll.Eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
 	awaitRefusal(t, h.address, w.all()...)
 
 	x.Cut()
-	must(t, x.process.Start())
+	kubetest.Must(t, x.process.Start())
 	w.awaitWeb(t, x)
 	w.window(t, w.all(x), [2]int{0, held}, func() {
 		throughout(t, 5*time.Second, "it serves from its file, and the address is kept", func(ctx context.Context) error {
@@ -65,7 +67,7 @@ func returnedProxy(t *testing.T, w *world) {
 func (w *world) connects(t *testing.T, x *extra, tenant *fleet.Tenant, node string) float64 {
 	t.Helper()
 	n, err := x.metrics.Connects(t.Context(), tenant.Name(), node)
-	must(t, err)
+	kubetest.Must(t, err)
 	return n
 }
 
@@ -80,9 +82,9 @@ func fencedProxy(t *testing.T, w *world) {
 	awaitAnswers(t, h.holder, h.address, x)
 	x.awaitFiled(t, h.address)
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, x.process.Kill())
+		kubetest.Must(t, x.process.Kill())
 		giveUp(t, h.holder, "scarce")
-		eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
+		poll.Eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
 		throughout(t, 3*time.Second, "the address is kept", func(ctx context.Context) error { return w.keeps(ctx, h) })
 		w.fence(t, x.name, "its host is gone")
 		w.passedOn(t, h, w.all()...)
@@ -90,9 +92,9 @@ func fencedProxy(t *testing.T, w *world) {
 	if err := w.tryFence(t, x.name, ""); !apierrors.IsInvalid(err) {
 		t.Errorf("a fence that the proxy hasn't read is taken away: %v", err)
 	}
-	must(t, x.process.Start())
+	kubetest.Must(t, x.process.Start())
 	way, served := x.Way(h.address, webPort), 0
-	eventually(t, soon, "the proxy to say that it is fenced", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the proxy to say that it is fenced", func(ctx context.Context) error {
 		if answer, err := way.Ask(ctx, "/"); err == nil {
 			t.Fatalf("a fenced proxy serves: %s answers", answer.Cluster)
 		}
@@ -135,6 +137,6 @@ func sameName(t *testing.T, w *world) {
 		y := w.newExtra(t, "edge-6", 88)
 		w.awaitWeb(t, y)
 		w.awaitProxy(t, x.name, "DuplicateName")
-		must(t, y.process.Kill())
+		kubetest.Must(t, y.process.Kill())
 	})
 }

@@ -12,6 +12,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
@@ -23,14 +25,14 @@ import (
 // externalTrafficPolicy Local moves to another node.
 func localPodMoves(t *testing.T, w *world) {
 	tenant := w.Tenants[1]
-	must(t, w.ApplyExample(t.Context(), tenant.Cluster, "local.yaml"))
+	kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, "local.yaml"))
 	address := awaitAddress(t, tenant, "local")
 	service, err := tenant.Service(t.Context(), "local")
-	must(t, err)
+	kubetest.Must(t, err)
 	check := fmt.Sprintf("HTTP:%d/healthz", service.Spec.HealthCheckNodePort)
 	waitForUnhealthy := func(want ...string) {
 		for _, proxy := range w.Proxies {
-			eventually(t, soon, proxy.Name+" to find the Pod's node", func(ctx context.Context) error {
+			poll.Eventually(t, soon, proxy.Name+" to find the Pod's node", func(ctx context.Context) error {
 				report := &v1alpha1.ProxyReport{}
 				if err := w.Hub.API.Get(ctx, client.ObjectKey{Namespace: tenant.Name(), Name: proxy.Name}, report); err != nil {
 					return err
@@ -75,7 +77,7 @@ func serviceRemoved(t *testing.T, w *world) {
 		awaitAnswers(t, tenant, address, w.all()...)
 		remove()
 		pause(t, time.Second)
-		must(t, refuses(t.Context(), address, w.all()...))
+		kubetest.Must(t, refuses(t.Context(), address, w.all()...))
 	}
 }
 
@@ -83,13 +85,13 @@ func serviceRemoved(t *testing.T, w *world) {
 // of a Service in the hub.
 func hubService(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
-	must(t, w.ApplyExample(t.Context(), w.Hub, "hub-service.yaml"))
+	kubetest.Must(t, w.ApplyExample(t.Context(), w.Hub, "hub-service.yaml"))
 	makeService(t, tenant, "via-hub", "hub")
 	address := awaitAddress(t, tenant, "via-hub")
 	balancer, err := w.LoadBalancerOf(t.Context(), tenant, "via-hub")
-	must(t, err)
+	kubetest.Must(t, err)
 	service := &v1.Service{}
-	must(t, w.Hub.API.Get(t.Context(), client.ObjectKeyFromObject(balancer), service))
+	kubetest.Must(t, w.Hub.API.Get(t.Context(), client.ObjectKeyFromObject(balancer), service))
 	if service.Spec.ClusterIP != address.String() {
 		t.Errorf("got address %s, want %s", address, service.Spec.ClusterIP)
 	}
@@ -100,7 +102,7 @@ func hubService(t *testing.T, w *world) {
 func dualStackAndSourceIP(t *testing.T, w *world) {
 	tenant := w.Tenants[1]
 	for _, file := range []string{"dns.yaml", "dual-stack.yaml", "client-address.yaml"} {
-		must(t, w.ApplyExample(t.Context(), tenant.Cluster, file))
+		kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, file))
 	}
 	for name, preserve := range map[string]bool{"both": false, "seen": true} {
 		service := w.waitForService(t, tenant, name)
@@ -112,12 +114,12 @@ func dualStackAndSourceIP(t *testing.T, w *world) {
 			for _, port := range service.Spec.Ports {
 				for _, route := range w.Routes(address, uint16(port.Port)) {
 					conn, err := route.Dial(t.Context(), "udp", route.Address.String())
-					must(t, err)
+					kubetest.Must(t, err)
 					source := netip.MustParseAddrPort(conn.LocalAddr().String()).Addr()
-					must(t, conn.Close())
+					kubetest.Must(t, conn.Close())
 					// waitForService probes only the IPv4 node ports.
 					var response traffic.Answer
-					eventually(t, soon, "a response", func(ctx context.Context) (err error) {
+					poll.Eventually(t, soon, "a response", func(ctx context.Context) (err error) {
 						response, err = tenant.Request(ctx, route, port.Protocol, "dns")
 						return err
 					})
@@ -135,8 +137,8 @@ func dualStackAndSourceIP(t *testing.T, w *world) {
 func proxyProtocolRejected(t *testing.T, w *world) {
 	tenant, service := w.Tenants[0], fleet.WebService("proxied", "")
 	service.Annotations = map[string]string{v1alpha1.AnnotationProxyProtocol: "V2"}
-	must(t, tenant.API.Create(t.Context(), service))
-	eventually(t, soon, "reason NotSupported", func(ctx context.Context) error {
+	kubetest.Must(t, tenant.API.Create(t.Context(), service))
+	poll.Eventually(t, soon, "reason NotSupported", func(ctx context.Context) error {
 		s, err := tenant.Service(ctx, service.Name)
 		if err == nil && !slices.ContainsFunc(s.Status.Conditions, func(c metav1.Condition) bool { return c.Reason == "NotSupported" }) {
 			return fmt.Errorf("conditions: %v", s.Status.Conditions)

@@ -10,6 +10,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 )
 
 // waiting has the first tenant hold the one address of pool scarce, and the second wait for it.
@@ -24,7 +26,7 @@ func (w *world) waiting(t *testing.T) (h hoard) {
 
 // keeps tells whether an address that was freed is kept for who had it.
 func (w *world) keeps(ctx context.Context, h hoard) error {
-	if got, err := addressOf(ctx, h.waiter, "scarce"); err == nil {
+	if got, err := h.waiter.ServiceAddress(ctx, "scarce"); err == nil {
 		return fmt.Errorf("%s got %s", h.waiter.Name(), got)
 	}
 	return w.IsReleasing(ctx, h.holder, h.address)
@@ -36,9 +38,7 @@ func (w *world) passedOn(t *testing.T, h hoard, fronts ...front) {
 	if got := awaitAddress(t, h.waiter, "scarce"); got != h.address {
 		t.Fatalf("%s got %s, not %s", h.waiter.Name(), got, h.address)
 	}
-	if err := answers(t.Context(), h.waiter, h.address, fronts...); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, answers(t.Context(), h.waiter, h.address, fronts...))
 }
 
 // whileSilent: a proxy was made silent. What leaves is not gone before it has said so: a member that drains, an address whose
@@ -49,19 +49,17 @@ func (w *world) whileSilent(t *testing.T, h hoard, node, proxy string, others ..
 	giveUp(t, h.holder, "scarce")
 	waits := fleet.WaitsFor(proxy)
 	w.awaitState(t, h.holder, node, "draining", waits)
-	eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
+	poll.Eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
 	throughout(t, silence, "nothing is removed and nothing released while "+proxy+" is silent", func(ctx context.Context) error {
 		if err := w.IsMember(ctx, h.holder, node, "draining", waits); err != nil {
 			return err
 		}
 		return w.keeps(ctx, h)
 	})
-	eventually(t, soon, "pool scarce to name "+proxy, func(ctx context.Context) error { return w.IsBlocked(ctx, "scarce", proxy) })
+	poll.Eventually(t, soon, "pool scarce to name "+proxy, func(ctx context.Context) error { return w.IsBlocked(ctx, "scarce", proxy) })
 	makeService(t, h.waiter, "meanwhile", "")
 	awaitAnswers(t, h.waiter, awaitAddress(t, h.waiter, "meanwhile"), others...)
-	if err := w.keeps(t.Context(), h); err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, w.keeps(t.Context(), h))
 }
 
 // tidy takes back what whileSilent and passedOn leave.
@@ -78,7 +76,7 @@ func (w *world) awaitFree(t *testing.T, h hoard) {
 	t.Helper()
 	deleteService(t, h.holder, "scarce")
 	deleteService(t, h.waiter, "scarce")
-	eventually(t, soon, h.address.String()+" to be free", func(ctx context.Context) error { return gone(w.Ledger(ctx, h.address)) })
+	poll.Eventually(t, soon, h.address.String()+" to be free", func(ctx context.Context) error { return gone(w.Ledger(ctx, h.address)) })
 }
 
 // stoppedProxy: SIGSTOP. Its kernel carries the traffic on. A person fences it: then all that waited goes on without it, and
@@ -88,13 +86,13 @@ func stoppedProxy(t *testing.T, w *world) {
 	h, node := w.waiting(t), w.Tenants[0].Nodes()[1].Name
 	// No connection is held to the first tenant: a member with an open one is not gone.
 	w.window(t, w.all(), [2]int{0, held}, func() {
-		must(t, stopped.Process.Pause())
+		kubetest.Must(t, stopped.Process.Pause())
 		w.whileSilent(t, h, node, stopped.Name, running)
 	})
 	w.fence(t, stopped.Name, "its host is gone")
 	w.awaitState(t, h.holder, node, "drained", "")
 	w.passedOn(t, h, running)
-	must(t, stopped.Process.Resume())
+	kubetest.Must(t, stopped.Process.Resume())
 	w.awaitProxy(t, stopped.Name, "Fenced")
 	for i := range w.Tenants {
 		awaitRefusal(t, w.web[i], stopped)

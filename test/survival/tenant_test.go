@@ -12,6 +12,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -37,10 +39,10 @@ func tenantDeleted(t *testing.T, w *world) {
 func tenantLost(t *testing.T, w *world) {
 	lost := w.Tenants[1]
 	w.window(t, w.all(), [2]int{held, held}, func() {
-		must(t, lost.Agent.Stop(t.Context()))
-		must(t, lost.StopAPIServer(t.Context()))
+		kubetest.Must(t, lost.Agent.Stop(t.Context()))
+		kubetest.Must(t, lost.StopAPIServer(t.Context()))
 		if scaled(0, time.Minute) > 0 {
-			eventually(t, 4*time.Minute, "the Tenant to say that its agent is silent", func(ctx context.Context) error {
+			poll.Eventually(t, 4*time.Minute, "the Tenant to say that its agent is silent", func(ctx context.Context) error {
 				return w.says(ctx, lost, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonAgentSilent)
 			})
 		}
@@ -49,7 +51,7 @@ func tenantLost(t *testing.T, w *world) {
 	a := w.web[1]
 	w.web[1] = netip.Addr{}
 	w.window(t, w.all(), [2]int{held, 0}, func() {
-		must(t, w.Hub.API.Patch(t.Context(), tenantOf(lost), client.RawPatch(types.MergePatchType, []byte(`{"spec":{"suspend":true}}`))))
+		kubetest.Must(t, w.Hub.API.Patch(t.Context(), tenantOf(lost), client.RawPatch(types.MergePatchType, []byte(`{"spec":{"suspend":true}}`))))
 		w.awaitTenantGone(t, lost, a)
 	})
 }
@@ -73,11 +75,11 @@ func (w *world) says(ctx context.Context, tenant *fleet.Tenant, condition, reaso
 // deleteHeld deletes a Tenant and sees that it is held.
 func (w *world) deleteHeld(t *testing.T, tenant *fleet.Tenant) {
 	t.Helper()
-	must(t, w.Hub.API.Delete(t.Context(), tenantOf(tenant)))
+	kubetest.Must(t, w.Hub.API.Delete(t.Context(), tenantOf(tenant)))
 	held := func(ctx context.Context) error {
 		return w.says(ctx, tenant, v1alpha1.ConditionDeletionHeld, v1alpha1.ReasonInUse)
 	}
-	eventually(t, soon, "the Tenant to say what holds it", held)
+	poll.Eventually(t, soon, "the Tenant to say what holds it", held)
 	throughout(t, 3*time.Second, "the Tenant is held", held)
 }
 
@@ -101,7 +103,7 @@ func (w *world) awaitTenantGone(t *testing.T, tenant *fleet.Tenant, a netip.Addr
 		}
 		return gone(w.Ledger(ctx, a))
 	}
-	eventually(t, soon, "nothing to be left of "+tenant.Name(), nothing)
+	poll.Eventually(t, soon, "nothing to be left of "+tenant.Name(), nothing)
 	if err := refuses(t.Context(), a, w.all()...); err != nil {
 		t.Error(err)
 	}

@@ -4,7 +4,6 @@ package survival
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"os"
 	"strings"
@@ -13,7 +12,6 @@ import (
 
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/kubetest"
-	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
@@ -89,32 +87,8 @@ func survive(t *testing.T, options fleet.Options, scenarios []scenario) {
 func startWorld(t *testing.T, o fleet.Options) *world {
 	t.Helper()
 	w := &world{self: kubetest.Build(t, "cmd/fairlead")}
-	var err error
-	o.Self, o.Tenants, o.Say = w.self, 2, func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }
-	w.Fleet, err = fleet.Start(t.Context(), o)
-	t.Cleanup(func() {
-		if t.Failed() {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			defer cancel()
-			if w.Hub != nil {
-				if err := w.Dump(ctx); err != nil {
-					t.Log(err)
-				}
-			}
-			t.Logf("logs and objects are in %s", w.Dir)
-		}
-		if err := w.Stop(); err != nil {
-			t.Error(err)
-		}
-		if !t.Failed() {
-			if err := w.Remove(); err != nil {
-				t.Error(err)
-			}
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	o.Self, o.Tenants = w.self, 2
+	w.Fleet = kubetest.StartFleet(t, o)
 	w.serveWeb(t)
 	return w
 }
@@ -168,9 +142,7 @@ func measureServices(t *testing.T, services []traffic.Service, event func()) []t
 		event()
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kubetest.Must(t, err)
 	for _, r := range reports {
 		t.Log(r.String())
 	}
@@ -216,23 +188,6 @@ func (w *world) onlyBetween(t *testing.T, r *traffic.Report, from, to time.Time)
 	}
 	if why := r.OnlyBetween(from, to); why != "" {
 		t.Error(why)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, within time.Duration, what string, f func(context.Context) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), within)
-	defer cancel()
-	if err := poll.Until(ctx, look, what, f); err != nil {
-		t.Fatal(err)
 	}
 }
 
