@@ -4,7 +4,6 @@
 # One set of build flags, so that all builds and tests share one compile cache.
 export CGO_ENABLED := 0
 BIG := GOGC=off GOMEMLIMIT=3GiB
-TAGS := -tags e2e,long,external
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -27,16 +26,18 @@ bench-capi: build kube capi ## As root: what clients of such control planes lose
 	@hack/deps.sh nft
 	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestStories -bench . -benchtime 1x . -all -every 20ms
 
-check: ## Formatting, vet, staticcheck, import rules, generated code up to date
-	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo "run: gofmt -w on these files"; exit 1; }
-	$(BIG) go vet $(TAGS) ./...
-	$(BIG) go -C test/capi vet $(TAGS) ./...
-	$(BIG) go -C hack/kube vet ./...
-	go -C hack/image vet .
+check: plugins ## Run linters, and verify that go.mod and generated files are up to date
+	@for m in . api test/capi; do go -C $$m mod tidy -diff || exit; done
 	go run ./hack/lint
 	go run ./hack/crdgen -check
-	$(BIG) go build -C hack/tools -o ../../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
-	bin/staticcheck $(TAGS) ./...
+	@hack/lint.sh
+	$(BIG) go -C hack/kube vet ./...
+	go -C hack/image vet .
+
+.PHONY: plugins
+PLATFORMS ?= linux/amd64 darwin/arm64 windows/amd64
+plugins: ## Build kubectl-fairlead in bin/<os>/<arch> for PLATFORMS
+	for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BIG) go build -ldflags=-s -o bin/$$p/ ./cmd/kubectl-fairlead || exit; done
 
 generate: ## Deep copies and CRDs from api/
 	go run ./hack/crdgen

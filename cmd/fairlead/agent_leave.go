@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
@@ -47,11 +48,11 @@ unless --force is given. Machines that are paused, or whose Cluster is, are left
 
 // leaveMachines takes off Machines what the agent wrote there.
 func leaveMachines(ctx context.Context, o app.AgentOptions, leave cli.LeaveOptions) error {
-	cfg, err := app.LoadConfig(o.Kubeconfig, o.Context, "cli")
+	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "cli")
 	if err != nil {
 		return err
 	}
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err
 	}

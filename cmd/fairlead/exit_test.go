@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"fairlead.dev/fairlead/internal/cli/command"
 )
 
 // A script tells "not served" (1) from "could not be asked" (2).
@@ -63,8 +65,8 @@ current-context: c
 		}
 		root.SetArgs(words)
 		err := root.ExecuteContext(t.Context())
-		var code exit
-		if !errors.As(err, &code) || code.code != 2 || !strings.Contains(err.Error(), says) {
+		var code command.ExitError
+		if !errors.As(err, &code) || code.Code != 2 || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", args, err)
 		}
 	}

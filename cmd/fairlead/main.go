@@ -1,60 +1,20 @@
-// Command fairlead load-balances a fleet of Kubernetes clusters: manager,
-// agent and proxy, and the commands for people. Each subcommand has a file here
-// that turns flags into options; internal/app runs them.
+// Command fairlead runs the manager, the agent or the proxy. It also includes the commands of the
+// kubectl plugin, for use on proxy hosts. It parses flags and leaves the work to package app.
 package main
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"os"
-	"os/signal"
-	"path/filepath"
-	"strings"
-	"syscall"
 
 	"fairlead.dev/fairlead/internal/app"
-	"fairlead.dev/fairlead/internal/version"
+	"fairlead.dev/fairlead/internal/cli/command"
 	"github.com/spf13/cobra"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	root := newRootCommand()
-	root.SetArgs(arguments(os.Args))
-	if err := root.ExecuteContext(ctx); err != nil {
-		code := exit{code: 1, err: err}
-		errors.As(err, &code)
-		if code.err != nil {
-			fmt.Fprintln(os.Stderr, "fairlead:", code.err)
-		}
-		os.Exit(code.code)
-	}
-}
-
-// arguments of the command line. Linked as kubectl_complete-fairlead, the program answers what kubectl asks it when
-// somebody presses Tab after kubectl fairlead.
-func arguments(argv []string) []string {
-	if filepath.Base(argv[0]) == "kubectl_complete-fairlead" {
-		return append([]string{cobra.ShellCompRequestCmd}, argv[1:]...)
-	}
-	return argv[1:]
-}
+func main() { os.Exit(command.Execute(newRootCommand())) }
 
 func newRootCommand() *cobra.Command {
 	log := &app.LogOptions{}
-	root := &cobra.Command{
-		Use:           "fairlead",
-		Short:         "Load balancing for fleets of Kubernetes clusters",
-		Version:       version.String(),
-		SilenceUsage:  true,
-		SilenceErrors: true,
-	}
-	if strings.HasPrefix(filepath.Base(os.Args[0]), "kubectl-") {
-		// Linked as kubectl-fairlead, it is kubectl fairlead.
-		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl fairlead"}
-	}
+	root := command.NewRoot()
 	root.PersistentFlags().StringVar(&log.Format, "log-format", "text", "how processes log: text or json")
 	debug := ""
 	root.PersistentFlags().StringVar(&debug, "debug-address", "", "address of /debug/pprof/; empty: none")
@@ -69,6 +29,6 @@ func newRootCommand() *cobra.Command {
 		return err
 	}
 	root.PersistentFlags().StringVar(&log.Level, "log-level", "info", "what processes log: debug, info, warn or error")
-	root.AddCommand(newAgentCommand(log), newCheckCommand(), newDrainCommand(), newExplainCommand(), newManagerCommand(log), newProxyCommand(log), newStatusCommand(), newVersionCommand())
+	root.AddCommand(newAgentCommand(log), newManagerCommand(log), newProxyCommand(log))
 	return root
 }

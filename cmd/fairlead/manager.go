@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/cli/command"
 	"fairlead.dev/fairlead/internal/manager"
 	"github.com/spf13/cobra"
 )
@@ -26,7 +27,7 @@ as much and take over within seconds. Nothing that is served needs a manager; wh
 			return app.RunManager(ctx, o)
 		}),
 	}
-	c.AddCommand(newManagerLeaveCommand())
+	c.AddCommand(command.NewManagerCleanup())
 	f := c.Flags()
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig of the hub (default: $KUBECONFIG, else ~/.kube/config, else the Pod's own)")
 	f.StringVar(&o.Context, "context", "", "context of the kubeconfig")

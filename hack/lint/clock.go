@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,15 +17,9 @@ import (
 // Clocks jump: where one is set, and from machine to machine. So what decides keeps time.Time, whose differences don't
 // jump, and never compares a time that somebody else wrote with its own.
 
-// timeless are folders whose times only people read, and tests' helpers.
-var timeless = []string{"internal/cli", "internal/demo", "test/framework/fleet", "test/framework/testkit", "test/framework/traffic", "test/simulation", "internal/dataplane/dataplanetest"}
-
-// excused are uses that are right, by file and what is used, and why.
-var excused = map[string]string{
-	"internal/agent/events.go UnixNano":                                        "it makes a name that no other event has",
-	"internal/agent/lease.go RenewTime":                                        "it is compared with what this process wrote into it",
-	"internal/manager/controller/loadbalancer/reconciler.go CreationTimestamp": "it goes into a metric",
-}
+// exempt lists the folders that only display times or support tests. To exempt a single line, end
+// it with "//wallclock:" and a reason.
+var exempt = []string{"internal/cli", "internal/demo", "internal/dataplane/dataplanetest"}
 
 // written are fields with times of whoever wrote the object.
 var written = []string{"RenewTime", "AcquireTime", "CreationTimestamp", "DeletionTimestamp", "LastTransitionTime"}
@@ -41,14 +36,19 @@ func checkClock(out io.Writer, root string) error {
 		}
 		name = filepath.ToSlash(name)
 		switch {
-		case d.IsDir() && slices.Contains(timeless, name):
+		case d.IsDir() && slices.Contains(exempt, name):
 			return fs.SkipDir
 		case d.IsDir() || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
 			return nil
 		}
-		found, err := clockBreaches(path, nil)
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		lines := strings.Split(string(text), "\n")
+		found, err := clockBreaches(path, text)
 		for _, b := range found {
-			if excused[name+" "+b.what] == "" {
+			if !strings.Contains(lines[b.line-1], "//wallclock:") {
 				fmt.Fprintf(out, "%s:%d: %s\n", name, b.line, b.why)
 				broken++
 			}

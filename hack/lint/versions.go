@@ -8,11 +8,13 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 )
 
 // beside are the modules beside ours that are built on the same machines, and which of what they share with us must have one version: these
 // paths and all below them; nil is all. MetalLB and Cluster API don't compile with newer Kubernetes libraries than their own, nor these with much of what we have.
 var beside = map[string][]string{
+	"api/go.mod":             nil,
 	"hack/kube/go.mod":       nil,
 	"hack/metallb/go.mod":    commonly,
 	"hack/capi/go.mod":       commonly,
@@ -36,7 +38,7 @@ func checkVersions(out io.Writer) error {
 		}
 		if held := beside[file]; held != nil {
 			maps.DeleteFunc(theirs, func(path, _ string) bool {
-				return !slices.ContainsFunc(held, func(h string) bool { return below(path, h) })
+				return !slices.ContainsFunc(held, func(h string) bool { return strings.HasPrefix(path+"/", h+"/") })
 			})
 		}
 		for _, msg := range disagreements(ours, theirs, file) {

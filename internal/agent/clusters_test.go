@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -58,7 +59,7 @@ func run(m *testing.M) (code int, err error) {
 			return 0, err
 		}
 		defer func() { err = errors.Join(err, p.Stop(context.Background())) }()
-		scheme, err := app.Scheme()
+		scheme, err := kubeclient.Scheme()
 		if err != nil {
 			return 0, err
 		}

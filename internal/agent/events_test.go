@@ -5,8 +5,8 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 )
 
 // What the agent told of a Service is found by who explains it; who may not read the hub's events is told none.
@@ -16,7 +16,7 @@ func TestEventsAreExplained(t *testing.T) {
 	s := w.create("web")
 	w.says("other", clusterv1.ReasonProgrammed)
 	w.says("web", clusterv1.ReasonProgrammed)
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	w.must(err)
 	tenant, err := cli.NewTenant(w.tenant.RESTConfig(), scheme)
 	w.must(err)

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/agent"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
@@ -55,11 +56,11 @@ var errNoHubNamespace = errors.New("which namespace of the hub is this cluster's
 
 // RunAgent runs until ctx ends.
 func RunAgent(ctx context.Context, o AgentOptions) error {
-	tenant, err := LoadConfig(o.Kubeconfig, o.Context, "agent")
+	tenant, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
 		return err
 	}
-	hub, namespace, err := LoadConfigAndNamespace(o.HubKubeconfig, o.HubContext, "agent")
+	hub, namespace, err := kubeclient.LoadConfigAndNamespace(o.HubKubeconfig, o.HubContext, "agent")
 	if err != nil {
 		return err
 	}
@@ -90,7 +91,7 @@ func hubNames(namespace, tenant, fromContext string) (string, string, error) {
 func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions) error {
 	klog.SetSlogLogger(o.Logger)
 	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
-	scheme, err := Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err
 	}
@@ -158,11 +159,11 @@ func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface
 // AgentLeave takes what the agent wrote out of the Services of a cluster whose Tenant is gone for good. Of o it reads how
 // the tenant's cluster is reached, the Filter and the Logger.
 func AgentLeave(ctx context.Context, o AgentOptions) error {
-	cfg, err := LoadConfig(o.Kubeconfig, o.Context, "agent")
+	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
 		return err
 	}
-	scheme, err := Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err
 	}

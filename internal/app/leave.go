@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/klog/v2"
@@ -33,11 +34,11 @@ func LeaveProxy(ctx context.Context, o LeaveOptions) error {
 	if o.Timeout < 0 {
 		return errors.New("--timeout: must not be negative")
 	}
-	scheme, err := Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err
 	}
-	cfg, err := LoadConfig(o.Kubeconfig, o.Context, "proxy")
+	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "proxy")
 	if err != nil {
 		return err
 	}

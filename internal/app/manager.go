@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	hubmanager "fairlead.dev/fairlead/internal/manager"
 	"fairlead.dev/fairlead/internal/manager/leader"
 	"github.com/go-logr/logr"
@@ -54,7 +55,7 @@ type ManagerOptions struct {
 
 // RunManager runs until ctx ends.
 func RunManager(ctx context.Context, o ManagerOptions) error {
-	cfg, err := LoadConfig(o.Kubeconfig, o.Context, "manager")
+	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "manager")
 	if err != nil {
 		return err
 	}
@@ -92,7 +93,7 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 }
 
 func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options) (*life, error) {
-	scheme, err := Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}

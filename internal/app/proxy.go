@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/health"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/resolve"
@@ -49,11 +50,11 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	}
 	own := ownAddresses(o.Addresses, log)
 	raiseFileLimit(log)
-	scheme, err := Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return err
 	}
-	cfg, err := LoadConfig(o.Kubeconfig, o.Context, "proxy")
+	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "proxy")
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -9,12 +10,18 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"strings"
+	"time"
 
-	"github.com/go-logr/logr"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	authorizationv1 "k8s.io/api/authorization/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/cache"
+	authenticationclient "k8s.io/client-go/kubernetes/typed/authentication/v1"
+	authorizationclient "k8s.io/client-go/kubernetes/typed/authorization/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/cert"
 	"sigs.k8s.io/controller-runtime/pkg/certwatcher"
-	"sigs.k8s.io/controller-runtime/pkg/metrics/filters"
 )
 
 // MetricsOptions say where and to whom a process shows its metrics. The zero value: nowhere.
@@ -22,7 +29,7 @@ type MetricsOptions struct {
 	// Address serves /metrics, /healthz and /readyz; empty: none.
 	Address string
 	// Secure serves by TLS, and /metrics to those alone whose bearer token the process's API server knows (TokenReview) and
-	// allows to get the non-resource URL /metrics (SubjectAccessReview). Answers are believed for a minute, and five. The API
+	// allows to get the non-resource URL /metrics (SubjectAccessReview). Access is cached for a minute. The API
 	// server is asked seldom: while somebody floods the address with tokens, readers may have to wait or be refused.
 	// Health is shown to everybody: kubelets bring no token.
 	Secure bool
@@ -46,23 +53,62 @@ const (
 	reviewBurst      = 10
 )
 
-// askFirst lets those see h whom the API server allows. It asks within reviewsPerSecond, and logs what fails once in logSampleInterval.
-func askFirst(h http.Handler, api *rest.Config, log *slog.Logger) (http.Handler, error) {
+// requireAuthorization serves next only to clients whose bearer token may access the URL, according
+// to the API server. It replaces controller-runtime's metrics filter, which links k8s.io/apiserver,
+// gRPC and CEL, and so prevents the linker from removing unused methods.
+func requireAuthorization(next http.Handler, api *rest.Config, log *slog.Logger) (http.Handler, error) {
 	api = rest.CopyConfig(api)
 	api.UserAgent += "/metrics-review"
 	api.RateLimiter, api.QPS, api.Burst = nil, reviewsPerSecond, reviewBurst
-	client, err := rest.HTTPClientFor(api)
-	if err != nil {
-		return nil, fmt.Errorf("making a client that asks who may see metrics: %w", err)
+	authn, authnErr := authenticationclient.NewForConfig(api)
+	authz, authzErr := authorizationclient.NewForConfig(api)
+	if err := errors.Join(authnErr, authzErr); err != nil {
+		return nil, fmt.Errorf("creating the clients that authorize metrics requests: %w", err)
 	}
-	filter, err := filters.WithAuthenticationAndAuthorization(api, client)
-	if err == nil {
-		h, err = filter(logr.FromSlogHandler(newLogSampler(log.Handler())), h)
+	review := func(r *http.Request, token string) (status int, err error) {
+		ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+		defer cancel()
+		identity, err := authn.TokenReviews().Create(ctx, &authenticationv1.TokenReview{Spec: authenticationv1.TokenReviewSpec{Token: token}}, metav1.CreateOptions{})
+		if err != nil || !identity.Status.Authenticated {
+			return http.StatusUnauthorized, err
+		}
+		user := identity.Status.User
+		spec := authorizationv1.SubjectAccessReviewSpec{
+			User: user.Username, UID: user.UID, Groups: user.Groups, Extra: map[string]authorizationv1.ExtraValue{},
+			NonResourceAttributes: &authorizationv1.NonResourceAttributes{Path: "/metrics", Verb: "get"},
+		}
+		for key, values := range user.Extra {
+			spec.Extra[key] = authorizationv1.ExtraValue(values)
+		}
+		access, err := authz.SubjectAccessReviews().Create(ctx, &authorizationv1.SubjectAccessReview{Spec: spec}, metav1.CreateOptions{})
+		if err != nil || !access.Status.Allowed {
+			return http.StatusForbidden, err
+		}
+		return http.StatusOK, nil
 	}
-	if err != nil {
-		return nil, fmt.Errorf("asking who may see metrics: %w", err)
-	}
-	return h, nil
+	log = slog.New(newLogSampler(log.Handler()))
+	allowed := cache.NewExpiring()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+		if !strings.EqualFold(scheme, "Bearer") || token == "" {
+			http.Error(w, "Unauthorized", http.StatusUnauthorized)
+			return
+		}
+		key := sha256.Sum256([]byte(token))
+		if _, ok := allowed.Get(key); !ok {
+			status, err := review(r, token)
+			if err != nil {
+				log.Error("failed to authorize a metrics request", "err", err)
+				status = http.StatusInternalServerError
+			}
+			if status != http.StatusOK {
+				http.Error(w, http.StatusText(status), status)
+				return
+			}
+			allowed.Set(key, nil, time.Minute)
+		}
+		next.ServeHTTP(w, r)
+	}), nil
 }
 
 // certificates are what the server shows, until forget is called.

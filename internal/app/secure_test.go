@@ -91,7 +91,7 @@ func TestMetricsAreSecure(t *testing.T) {
 		{"/healthz", "", http.StatusOK},
 		{"/readyz", "", http.StatusOK},
 		{"/metrics", "", http.StatusUnauthorized},
-		{"/metrics", "nobody", http.StatusInternalServerError}, // controller-runtime's word for a token that is none
+		{"/metrics", "nobody", http.StatusUnauthorized},
 		{"/metrics", "stranger", http.StatusForbidden},
 		{"/metrics", "prometheus", http.StatusOK},
 		{"/else", "prometheus", http.StatusNotFound},
@@ -207,7 +207,7 @@ func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
 	})
 	hub.UserAgent, hub.QPS, hub.Burst = "fairlead-proxy/1.0", -1, -1
 	lines := &countingWriter{}
-	h, err := askFirst(http.NotFoundHandler(), hub, slog.New(slog.NewTextHandler(lines, nil)))
+	h, err := requireAuthorization(http.NotFoundHandler(), hub, slog.New(slog.NewTextHandler(lines, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metri
 	var certificates *tls.Config
 	forget := func() {}
 	if o.Secure {
-		if all, err = askFirst(all, api, log); err != nil {
+		if all, err = requireAuthorization(all, api, log); err != nil {
 			return nil, err
 		}
 		if certificates, forget, err = o.certificates(log); err != nil {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -35,7 +35,7 @@ func testCLI(t *testing.T, h *hub) {
 	if err := all.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -174,7 +174,7 @@ func typed(t *testing.T, u *unstructured.Unstructured) runtime.Object {
 }
 
 func decode(u *unstructured.Unstructured) (runtime.Object, error) {
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}

@@ -7,17 +7,17 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/management"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // commands is an API server as the commands for people ask it.
 func (h *hub) commands() *cli.Hub {
 	h.t.Helper()
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -17,7 +17,7 @@ func drainedMachine(f *fleetOf) {
 	f.machine("a1", "prod")
 	f.machine("a2", "prod")
 	f.states("a1=active", "a2=active")
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/examples"
-	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	v1 "k8s.io/api/core/v1"
@@ -141,7 +141,7 @@ func startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{ControlPlane: plane}
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err == nil {
 		c.API, err = client.NewWithWatch(plane.RESTConfig(), client.Options{Scheme: scheme})
 	}

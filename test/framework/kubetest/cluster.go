@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/config/crd"
 	"fairlead.dev/fairlead/config/rbac"
-	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
@@ -114,7 +114,7 @@ func Config(t testing.TB, kubeconfig string) *rest.Config {
 // Client returns an uncached client. It has its own scheme, to which the caller can add kinds.
 func Client(t testing.TB, cfg *rest.Config) client.WithWatch {
 	t.Helper()
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	Must(t, err)
 	c, err := client.NewWithWatch(cfg, client.Options{Scheme: scheme})
 	Must(t, err)

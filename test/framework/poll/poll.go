@@ -4,8 +4,8 @@ package poll
 
 import (
 	"context"
-	"fmt"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 )

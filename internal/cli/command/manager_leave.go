@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -9,7 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newManagerLeaveCommand() *cobra.Command {
+// NewManagerCleanup returns the command that removes the manager's hooks from Machines and Nodes.
+func NewManagerCleanup() *cobra.Command {
 	o, leave := hubFlags{}, cli.LeaveOptions{}
 	c := &cobra.Command{
 		Use:   "leave",
@@ -34,7 +35,7 @@ Exit codes:
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hub, err := o.hub()
 			if err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 			defer cancel()
@@ -44,7 +45,7 @@ Exit codes:
 				}
 			})
 			if err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 			return verdict(l.State == cli.LeaveDone || l.State == cli.LeavePlanned, o.print(cmd, l, l.WriteText))
 		},

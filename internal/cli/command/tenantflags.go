@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
@@ -54,11 +54,11 @@ func (o *tenantFlags) cluster() (*cli.Tenant, error) {
 	if o.tenantKubeconfig == "" && o.tenantContext == "" {
 		return nil, nil
 	}
-	cfg, err := app.LoadConfig(o.tenantKubeconfig, o.tenantContext, "cli")
+	cfg, err := kubeclient.LoadConfig(o.tenantKubeconfig, o.tenantContext, "cli")
 	if err != nil {
 		return nil, err
 	}
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
@@ -40,11 +40,11 @@ func (h *hubFlags) hub() (*cli.Hub, error) {
 	if h.timeout <= 0 {
 		return nil, fmt.Errorf("--timeout %s: must be more than 0s", h.timeout)
 	}
-	cfg, err := app.LoadConfig(h.kubeconfig, h.context, "cli")
+	cfg, err := kubeclient.LoadConfig(h.kubeconfig, h.context, "cli")
 	if err != nil {
 		return nil, err
 	}
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}
@@ -55,9 +55,9 @@ func (h *hubFlags) hub() (*cli.Hub, error) {
 func verdict(served bool, err error) error {
 	switch {
 	case err != nil:
-		return exit{2, err}
+		return ExitError{2, err}
 	case !served:
-		return exit{code: 1}
+		return ExitError{Code: 1}
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ A proxy counts as live if it renewed its Lease within 30 s, by its own clock and
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hub, err := o.hub()
 			if err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 			if watch <= 0 {
 				return verdict(o.status(cmd.Context(), hub, cmd.OutOrStdout()))

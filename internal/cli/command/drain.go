@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -132,34 +132,34 @@ Nodes of the hub, which are drained by that annotation on each of them, from all
 // run plans, writes and follows a drain. prepare says what is drained, and how it is told; what that returns drains it after an undo, too.
 func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.Hub) (cli.Targets, func(context.Context) (string, error), error)) error {
 	if o.undo && (o.dryRun || o.force) {
-		return exit{2, errors.New("--undo goes with neither --dry-run nor --force: leave one out")}
+		return ExitError{2, errors.New("--undo goes with neither --dry-run nor --force: leave one out")}
 	}
 	hub, err := o.hub()
 	if err != nil {
-		return exit{2, err}
+		return ExitError{2, err}
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 	targets, tell, err := prepare(ctx, hub)
 	if err != nil {
-		return exit{2, err}
+		return ExitError{2, err}
 	}
 	objects, err := hub.Namespace(ctx, targets.Namespace)
 	if err != nil {
-		return exit{2, err}
+		return ExitError{2, err}
 	}
 	if err := hub.Machines(ctx, objects, targets); err != nil {
-		return exit{2, err}
+		return ExitError{2, err}
 	}
 	d, err := cli.PlanDrain(objects, targets)
 	if err != nil {
-		return exit{2, err}
+		return ExitError{2, err}
 	}
 	switch {
 	case o.undo:
 		still, err := tell(ctx)
 		if err != nil {
-			return exit{2, err}
+			return ExitError{2, err}
 		}
 		d.State, d.Message = cli.DrainUndone, "Told to take connections again"
 		if still != "" {
@@ -171,12 +171,12 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 		d.State, d.Message, d.Fix = cli.DrainPlanned, "", ""
 	default:
 		if _, err := tell(ctx); err != nil {
-			return exit{2, err}
+			return ExitError{2, err}
 		}
 		d.State, d.Message, d.Fix = cli.DrainDraining, "told to drain", ""
 		if o.wait {
 			if err := o.follow(ctx, cmd, hub, targets, &d); err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 		}
 	}

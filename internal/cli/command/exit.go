@@ -1,31 +1,31 @@
-package main
+package command
 
 import (
 	"github.com/spf13/cobra"
 )
 
-// exit ends the process with a code of its own; without err nothing is printed.
-type exit struct {
-	code int
-	err  error
+// ExitError sets the exit code of the process. Nothing is printed if Err is nil.
+type ExitError struct {
+	Code int
+	Err  error
 }
 
-func (e exit) Error() string {
-	if e.err == nil {
+func (e ExitError) Error() string {
+	if e.Err == nil {
 		return ""
 	}
-	return e.err.Error()
+	return e.Err.Error()
 }
 
-func (e exit) Unwrap() error { return e.err }
+func (e ExitError) Unwrap() error { return e.Err }
 
 // asks makes a command that asks the hub end with 2 where it could not be asked, so that 1 always means: asked, and not well.
 func asks(c *cobra.Command) *cobra.Command {
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit{2, err} })
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return ExitError{2, err} })
 	if args := c.Args; args != nil {
 		c.Args = func(cmd *cobra.Command, a []string) error {
 			if err := args(cmd, a); err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 			return nil
 		}

@@ -1,11 +1,11 @@
-package main
+package command
 
 import (
 	"context"
 	"errors"
 
-	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"github.com/spf13/cobra"
 )
 
@@ -29,14 +29,14 @@ func (o *elsewhereFlags) read(ctx context.Context) (*cli.Elsewhere, error) {
 		}
 		return nil, nil
 	}
-	cfg, namespace, err := app.LoadConfigAndNamespace(o.kubeconfig, o.context, "cli")
+	cfg, namespace, err := kubeclient.LoadConfigAndNamespace(o.kubeconfig, o.context, "cli")
 	if err != nil {
 		return nil, err
 	}
 	if o.namespace != "" {
 		namespace = o.namespace
 	}
-	scheme, err := app.Scheme()
+	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}

@@ -1,14 +1,11 @@
-package main
+package command
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/spf13/cobra"
 )
 
 // asProgram has the test binary be the program, to see what it does under another name.
@@ -16,8 +13,7 @@ const asProgram = "FAIRLEAD_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
-		main()
-		return
+		os.Exit(Execute(NewRoot()))
 	}
 	os.Exit(m.Run())
 }
@@ -65,19 +61,6 @@ func TestCompletionForKubectl(t *testing.T) {
 	}
 	if out := linked(t, "kubectl_complete-fairlead", "status", "-o", ""); !strings.HasPrefix(out, "json\nyaml\nwide\n:4\n") {
 		t.Error(out)
-	}
-}
-
-// Each shell gets its script.
-func TestCompletionScripts(t *testing.T) {
-	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		root := newRootCommand()
-		var b bytes.Buffer
-		root.SetOut(&b)
-		root.SetArgs([]string{"completion", shell})
-		if err := root.ExecuteContext(t.Context()); err != nil || !strings.Contains(b.String(), cobra.ShellCompRequestCmd) && shell != "bash" || b.Len() == 0 {
-			t.Errorf("%s: %v, %d bytes", shell, err, b.Len())
-		}
 	}
 }
 

@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -34,13 +34,13 @@ Exit codes:
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			hub, err := o.hub()
 			if err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 			defer cancel()
 			r, err := o.check(ctx, hub, management)
 			if err != nil {
-				return exit{2, err}
+				return ExitError{2, err}
 			}
 			return verdict(r.OK, o.print(cmd, r, r.WriteText))
 		},

@@ -1,4 +1,4 @@
-package main
+package command
 
 import (
 	"context"
@@ -198,13 +198,13 @@ func explains(o *hubFlags, ask func(context.Context, *cli.Hub, string) (cli.Expl
 	return func(cmd *cobra.Command, args []string) error {
 		hub, err := o.hub()
 		if err != nil {
-			return exit{2, err}
+			return ExitError{2, err}
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 		defer cancel()
 		e, err := ask(ctx, hub, args[0])
 		if err != nil {
-			return exit{2, err}
+			return ExitError{2, err}
 		}
 		return verdict(e.Served, o.print(cmd, e, e.WriteText))
 	}

@@ -1,9 +1,8 @@
-package app
+// Package kubeclient provides the scheme and client configuration of all Fairlead programs.
+package kubeclient
 
 import (
 	"fmt"
-	"io"
-	"log/slog"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
@@ -53,28 +52,4 @@ func LoadConfigAndNamespace(kubeconfig, context, component string) (*rest.Config
 	cfg.UserAgent = "fairlead-" + component + "/" + version.String()
 	cfg.QPS, cfg.Burst = -1, -1
 	return cfg, namespace, nil
-}
-
-// LogOptions choose how a process logs.
-type LogOptions struct {
-	// Format is text or json.
-	Format string
-	// Level is debug, info, warn or error.
-	Level string
-}
-
-// NewLogger writes to w as the options say.
-func NewLogger(w io.Writer, o LogOptions) (*slog.Logger, error) {
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(o.Level)); err != nil {
-		return nil, fmt.Errorf("--log-level: %w", err)
-	}
-	h := &slog.HandlerOptions{Level: level}
-	switch o.Format {
-	case "json":
-		return slog.New(slog.NewJSONHandler(w, h)), nil
-	case "text":
-		return slog.New(slog.NewTextHandler(w, h)), nil
-	}
-	return nil, fmt.Errorf("--log-format %q: must be text or json", o.Format)
 }

@@ -1,0 +1,125 @@
+version: "2"
+run:
+  build-tags: [e2e, long, external]
+  relative-path-mode: cfg
+  allow-parallel-runners: true
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+formatters:
+  enable: [gofmt]
+linters:
+  default: none
+  enable: [depguard, govet, ineffassign, misspell, staticcheck, unused]
+  exclusions:
+    rules:
+      - {path: _test\.go$, linters: [depguard]}
+  settings:
+    misspell:
+      locale: US
+    staticcheck:
+      checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
+    depguard:
+      rules:
+        # The server and the plugin link no demo or test code.
+        production:
+          files:
+            - "${base-path}/cmd/fairlead/**"
+            - "${base-path}/cmd/kubectl-fairlead/**"
+            - "${base-path}/internal/**"
+            - "${base-path}/provider/**"
+            - "!${base-path}/internal/demo/**"
+            - "!${base-path}/internal/dataplane/dataplanetest/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/test
+            - pkg: fairlead.dev/fairlead/examples
+            - pkg: fairlead.dev/fairlead/internal/demo
+            - pkg: fairlead.dev/fairlead/internal/dataplane/dataplanetest
+        # Any client can import the API types.
+        api:
+          files:
+            - "${base-path}/api/cluster/**"
+            - "${base-path}/api/controlplane/**"
+            - "${base-path}/api/fairlead/**"
+            - "${base-path}/api/infrastructure/**"
+            - "${base-path}/provider/contract/**"
+          allow: [$gostd, k8s.io/apimachinery, fairlead.dev/fairlead/api]
+        # The model depends on the standard library only.
+        model:
+          files:
+            - "${base-path}/internal/lb/**"
+          allow: [$gostd]
+        # Decisions are pure functions of API objects.
+        pure:
+          files:
+            - "${base-path}/internal/ack/**"
+            - "${base-path}/internal/ipam/**"
+            - "${base-path}/internal/policy/**"
+            - "${base-path}/internal/translate/**"
+            - "${base-path}/internal/capi/endpoint/**"
+            - "${base-path}/internal/capi/lifecycle/**"
+          deny:
+            - pkg: k8s.io/client-go
+            - pkg: sigs.k8s.io/controller-runtime
+            - pkg: fairlead.dev/fairlead/internal/dataplane
+        # Data planes, health checks, DNS and test clients do not know Kubernetes.
+        dataplane:
+          files:
+            - "${base-path}/internal/dataplane/**"
+            - "${base-path}/internal/health/**"
+            - "${base-path}/internal/resolve/**"
+            - "${base-path}/test/framework/traffic/**"
+          deny:
+            - pkg: k8s.io
+            - pkg: sigs.k8s.io
+            - pkg: fairlead.dev/fairlead/api
+            - pkg: fairlead.dev/fairlead/internal/translate
+        # Only package app names data plane implementations.
+        dataplane-registry:
+          files:
+            - "${base-path}/internal/**"
+            - "!${base-path}/internal/app/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal/dataplane/builtin
+            - pkg: fairlead.dev/fairlead/internal/dataplane/nftables
+        # Components communicate only through API objects.
+        proxy:
+          files:
+            - "${base-path}/internal/proxy/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal/manager
+            - pkg: fairlead.dev/fairlead/internal/agent
+            - pkg: sigs.k8s.io/controller-runtime
+        manager:
+          files:
+            - "${base-path}/internal/manager/**"
+            - "${base-path}/internal/backend/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal/dataplane
+            - pkg: fairlead.dev/fairlead/internal/proxy
+            - pkg: fairlead.dev/fairlead/internal/agent
+        agent:
+          files:
+            - "${base-path}/internal/agent/**"
+            - "${base-path}/internal/cli/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal/app
+            - pkg: fairlead.dev/fairlead/internal/dataplane
+            - pkg: fairlead.dev/fairlead/internal/proxy
+            - pkg: fairlead.dev/fairlead/internal/manager
+        # Providers do not link Fairlead's components.
+        sdk:
+          files:
+            - "${base-path}/provider/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal/app
+            - pkg: fairlead.dev/fairlead/internal/manager
+            - pkg: fairlead.dev/fairlead/internal/dataplane
+            - pkg: fairlead.dev/fairlead/internal/proxy
+            - pkg: fairlead.dev/fairlead/internal/agent
+        # The public SDK is enough to write a provider.
+        examples:
+          files:
+            - "${base-path}/examples/**"
+          deny:
+            - pkg: fairlead.dev/fairlead/internal

@@ -1,0 +1,31 @@
+package app
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+)
+
+// LogOptions choose how a process logs.
+type LogOptions struct {
+	// Format is text or json.
+	Format string
+	// Level is debug, info, warn or error.
+	Level string
+}
+
+// NewLogger writes to w as the options say.
+func NewLogger(w io.Writer, o LogOptions) (*slog.Logger, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(o.Level)); err != nil {
+		return nil, fmt.Errorf("--log-level: %w", err)
+	}
+	h := &slog.HandlerOptions{Level: level}
+	switch o.Format {
+	case "json":
+		return slog.New(slog.NewJSONHandler(w, h)), nil
+	case "text":
+		return slog.New(slog.NewTextHandler(w, h)), nil
+	}
+	return nil, fmt.Errorf("--log-format %q: must be text or json", o.Format)
+}

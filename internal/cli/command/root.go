@@ -1,0 +1,53 @@
+// Package command defines the commands that fairlead and kubectl-fairlead share. It parses flags
+// and leaves the work to package cli.
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"fairlead.dev/fairlead/internal/version"
+	"github.com/spf13/cobra"
+)
+
+// NewRoot returns the root command with all shared subcommands.
+func NewRoot() *cobra.Command {
+	root := &cobra.Command{
+		Use:           "fairlead",
+		Short:         "Load balancing for fleets of Kubernetes clusters",
+		Version:       version.String(),
+		SilenceUsage:  true,
+		SilenceErrors: true,
+	}
+	root.AddCommand(newCheckCommand(), newDrainCommand(), newExplainCommand(), newStatusCommand(), newVersionCommand())
+	return root
+}
+
+// Execute runs root with the arguments of the process and returns the exit code. SIGINT and SIGTERM
+// cancel the command's context.
+func Execute(root *cobra.Command) int {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	switch name := filepath.Base(os.Args[0]); {
+	case strings.HasPrefix(name, "kubectl_complete-"): // kubectl's name for a plugin's completion helper
+		root.SetArgs(append([]string{cobra.ShellCompRequestCmd}, os.Args[1:]...))
+	case strings.HasPrefix(name, "kubectl-"):
+		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl fairlead"}
+	}
+	err := root.ExecuteContext(ctx)
+	if err == nil {
+		return 0
+	}
+	exit := ExitError{Code: 1, Err: err}
+	errors.As(err, &exit)
+	if exit.Err != nil {
+		fmt.Fprintln(os.Stderr, "fairlead:", exit.Err)
+	}
+	return exit.Code
+}
