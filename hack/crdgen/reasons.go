@@ -27,6 +27,7 @@ func reasonFiles() []string {
 		"api/cluster/v1beta1/conditions.go",
 		"api/fairlead/v1alpha1/conditions.go",
 		"internal/agent/source/service/judge.go",
+		"internal/agent/syncer/errors.go",
 		"internal/proxy/status.go",
 	}
 }

@@ -10,6 +10,8 @@ import (
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	infrav1 "fairlead.dev/fairlead/api/infrastructure/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -20,6 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
 // mapper names the resources of all kinds that the agent uses, without asking an API server: the
@@ -51,6 +54,19 @@ func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	return m, nil
 }
 
+// managementMapper knows beside the agent's kinds those that the management cluster serves, once somebody asks for one.
+func managementMapper(cfg *rest.Config, with *http.Client) (meta.RESTMapper, error) {
+	ours, err := mapper(cfg, with)
+	if err != nil {
+		return nil, err
+	}
+	served, err := apiutil.NewDynamicRESTMapper(cfg, with)
+	if err != nil {
+		return nil, fmt.Errorf("making what finds the kinds of the management cluster: %w", err)
+	}
+	return meta.FirstHitRESTMapper{MultiRESTMapper: meta.MultiRESTMapper{ours, served}}, nil
+}
+
 func add(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resource string, scope meta.RESTScope) {
 	r := kind.GroupVersion().WithResource(resource)
 	m.AddSpecific(kind, r, r, scope)
@@ -68,7 +84,7 @@ func tenantCache() cache.Options {
 		DefaultTransform:             cache.TransformStripManagedFields(),
 		DefaultUnsafeDisableDeepCopy: &shared,
 		ByObject: map[client.Object]cache.ByObject{
-			&v1.Node{}: {Transform: slimNode},
+			&v1.Node{}: {Transform: node.Trim},
 			// In a management cluster the controller of members reads these, too, and changes its copies.
 			&clusterv1.LoadBalancer{}: {UnsafeDisableDeepCopy: new(bool)},
 			&v1alpha1.TargetGroup{}:   {UnsafeDisableDeepCopy: new(bool)},
@@ -99,24 +115,6 @@ func defaultsCache(tenant string) cache.Options {
 	}
 }
 
-// slimNode keeps of a Node what package node reads.
-func slimNode(obj any) (any, error) {
-	n, ok := obj.(*v1.Node)
-	if !ok {
-		return obj, nil
-	}
-	n.ManagedFields = nil
-	n.Spec = v1.NodeSpec{Taints: n.Spec.Taints}
-	status := v1.NodeStatus{Addresses: n.Status.Addresses}
-	for _, c := range n.Status.Conditions {
-		if c.Type == v1.NodeReady {
-			status.Conditions = []v1.NodeCondition{{Type: c.Type, Status: c.Status}}
-		}
-	}
-	n.Status = status
-	return n, nil
-}
-
 // informers is what a cluster's cache does for who waits for it.
 type informers interface {
 	// GetInformer returns once the kind is cached as a whole, and fails when ctx ends before.
@@ -125,23 +123,18 @@ type informers interface {
 
 // known returns once all that the controllers read is cached, of both clusters. Whoever doesn't lead caches none of it, and should not
 // ask: it would begin to.
-func known(ctx context.Context, tenant, hub informers, mirrors bool) error {
-	type read struct {
-		where string
-		cache informers
-		kind  client.Object
-	}
-	all := []read{
-		{"the tenant's cluster", tenant, &v1.Service{}}, {"the tenant's cluster", tenant, &v1.Node{}},
-		{"the tenant's cluster", tenant, &discoveryv1.EndpointSlice{}},
-		{"the hub", hub, &clusterv1.LoadBalancer{}}, {"the hub", hub, &v1alpha1.TargetGroup{}},
-	}
-	if mirrors {
-		all = append(all, read{"the tenant's cluster", tenant, &clusterv1.LoadBalancer{}}, read{"the tenant's cluster", tenant, &v1alpha1.TargetGroup{}})
-	}
-	for _, k := range all {
-		if _, err := k.cache.GetInformer(ctx, k.kind); err != nil {
-			return fmt.Errorf("caching %T of %s: %w", k.kind, k.where, err)
+func known(ctx context.Context, tenant, hub informers, sources []syncer.Source) error {
+	caches := map[syncer.Cluster]informers{syncer.Tenant: tenant, syncer.Hub: hub}
+	for _, s := range sources {
+		for _, c := range s.Controllers() {
+			for _, w := range c.Watches {
+				if w.Object == nil {
+					continue
+				}
+				if _, err := caches[w.Cluster].GetInformer(ctx, w.Object); err != nil {
+					return fmt.Errorf("caching %T in the %s cluster: %w", w.Object, w.Cluster, err)
+				}
+			}
 		}
 	}
 	return nil
@@ -168,9 +161,9 @@ func newest(hub client.Reader, namespace string) func(context.Context) ([]client
 		}
 		slices.SortFunc(all, func(a, b client.Object) int {
 			switch x, y := a.GetResourceVersion(), b.GetResourceVersion(); {
-			case older(x, y):
+			case syncer.Older(x, y):
 				return 1
-			case older(y, x):
+			case syncer.Older(y, x):
 				return -1
 			}
 			return 0

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -141,7 +142,7 @@ func (c *Contact) refused(ctx context.Context, s seen) {
 	}
 	// One event for each pair of clusters, by whatever agent.
 	sum := sha256.Sum256([]byte(s.bound + "/" + s.clusterUID + "/" + c.tenantName))
-	e := newEvent(c.instance, happening{about: wholeCluster(s.clusterUID), name: fmt.Sprintf("fairlead-agent.refused.%x", sum[:8]), warning: true, reason: v1alpha1.ReasonOtherCluster, note: why})
+	e := newEvent(c.instance, s.clusterUID, syncer.Event{Name: fmt.Sprintf("fairlead-agent.refused.%x", sum[:8]), Warning: true, Reason: v1alpha1.ReasonOtherCluster, Note: why})
 	if err := c.tenant.Create(ctx, e); err != nil && !apierrors.IsAlreadyExists(err) {
 		c.log.Warn("event not written", "reason", e.Reason, "err", err)
 	}

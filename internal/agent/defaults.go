@@ -54,7 +54,7 @@ func (d *defaults) observe(obj any) {
 	if !ok {
 		return
 	}
-	if next := cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort); next != d.targetType() {
+	if next := cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort); next != d.TargetType() {
 		d.lastTargetType.Store(next)
 		select {
 		case d.targetTypeChanged <- event.GenericEvent{Object: t}:
@@ -63,11 +63,14 @@ func (d *defaults) observe(obj any) {
 	}
 }
 
-// targetType returns the Tenant's target type, or "" if it is not known yet.
-func (d *defaults) targetType() v1alpha1.TargetType {
+// TargetType returns the Tenant's target type, or "" if it is not known yet.
+func (d *defaults) TargetType() v1alpha1.TargetType {
 	t, _ := d.lastTargetType.Load().(v1alpha1.TargetType)
 	return t
 }
+
+// TargetTypeChanged signals a change of TargetType.
+func (d *defaults) TargetTypeChanged() <-chan event.GenericEvent { return d.targetTypeChanged }
 
 // update tells of what concerns more than classes.
 func (d *defaults) update(old, next any) {
@@ -79,8 +82,8 @@ func (d *defaults) update(old, next any) {
 	}
 }
 
-// class is the Tenant's, else the one that is marked in the hub, of several the oldest; empty if it is not known.
-func (d *defaults) class() string {
+// Class is the Tenant's, else the one that is marked in the hub, of several the oldest; empty if it is not known.
+func (d *defaults) Class() string {
 	if !d.synced.Load() {
 		return ""
 	}
@@ -96,8 +99,8 @@ func (d *defaults) class() string {
 	return policy.DefaultClass(t, policy.Items(list.Items))
 }
 
-// proxied says whether proxies serve a class. It is known once the hub has shown the class.
-func (d *defaults) proxied(class string) (yes, known bool) {
+// Proxied says whether proxies serve a class. It is known once the hub has shown the class.
+func (d *defaults) Proxied(class string) (yes, known bool) {
 	c := &v1alpha1.LoadBalancerClass{}
 	if !d.synced.Load() || d.hub.Get(context.Background(), types.NamespacedName{Name: class}, c) != nil { // reads memory
 		return false, false

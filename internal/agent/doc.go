@@ -8,19 +8,19 @@
 //	Node ────node.Target, Place──────SSA──▶ TargetGroup nodes-0, …
 //	kube-system's UID ───────────────SSA──▶ Lease fairlead-agent
 //
-// In Cluster API's management cluster it mirrors LoadBalancers over Machines, too, as package management says (mirrors.go).
+// In Cluster API's management cluster it mirrors LoadBalancers over Machines, too, as package management says (source/machine).
 //
-// The thinking is in the pure packages service, node and management; here are the caches, the writes and
-// what keeps them few:
+// Each package under source provides a syncer.Source, and newSources lists them. This package sets
+// up their caches and controllers, and tracks the identity of the hub. The agent keeps writes few:
 //
 //   - A Service costs four writes until it is published: finalizer and LoadBalancer in parallel,
 //     status, event. A Node's change costs one, whatever the number of Services.
 //   - In a burst, LoadBalancers are written first, and what is written to Services comes behind
 //     them (internal/kube/throttle).
-//   - Nothing is written twice because a cache is a moment behind: memory knows what was
+//   - Nothing is written twice because a cache is a moment behind: syncer.Writer knows what was
 //     written and not yet seen.
 //   - What concerns all Services, such as the Nodes' health, is told by one event, about the whole cluster.
-//   - Where the hub finds that no Node passes its check, the agent asks the Nodes itself whether they have a kube-proxy (checking.go).
+//   - Where the hub finds that no Node passes its check, the agent asks the Nodes itself whether they have a kube-proxy (source/node).
 //   - An event follows a change of the condition fairlead.dev/Programmed, asynchronously, so that
 //     a restart repeats none.
 //

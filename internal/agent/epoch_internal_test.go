@@ -12,13 +12,12 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
-	"fairlead.dev/fairlead/internal/kube/throttle"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -33,11 +32,12 @@ func fakes(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 			t.Fatal(err)
 		}
 	}
-	s := at("1")
+	s := &v1.Service{}
 	s.Namespace, s.Name = key.Namespace, key.Name
 	s.Spec = v1.ServiceSpec{Type: v1.ServiceTypeLoadBalancer, Ports: []v1.ServicePort{{Port: 80, NodePort: 31080}}}
 	tenant = fake.NewClientBuilder().WithScheme(scheme).WithObjects(s).Build()
-	hub = fake.NewClientBuilder().WithScheme(scheme).WithInterceptorFuncs(interceptor.Funcs{
+	noPods := func(client.Object) []string { return nil }
+	hub = fake.NewClientBuilder().WithScheme(scheme).WithIndex(&v1alpha1.TargetGroup{}, service.OwnerIndex, noPods).WithInterceptorFuncs(interceptor.Funcs{
 		Apply: func(ctx context.Context, c client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 			switch fails--; {
 			case fails >= 0:
@@ -66,14 +66,24 @@ func fakes(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 	return tenant, hub
 }
 
-func epochsOf(tenant, hub client.Client) *epochs {
-	log, m := slog.New(slog.DiscardHandler), newMetrics("t")
+func epochsOf(t *testing.T, tenant, hub client.Client) *epochs {
+	t.Helper()
+	env := envOf(tenant, hub)
+	sources, err := newSources(nil, Options{Filter: service.Filter{Unclassed: true}}, env)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return &epochs{
-		services: &services{tenant: tenant, hub: hub, namespace: "t", filter: service.Filter{Unclassed: true}, defaults: &defaults{}, log: log, metrics: m, propagation: newPropagation(m.propagated),
-			loadBalancers: newMemory[service.Wanted](), way: throttle.NewDeferrer(func(types.NamespacedName) string { return "" }, func(types.NamespacedName) {})},
-		nodes:   &nodes{tenant: tenant, hub: hub, namespace: "t", memory: newMemory[v1alpha1.TargetGroupSpec](), gone: newObserved[string](), log: log, metrics: m},
-		contact: &Contact{tenant: tenant, hub: hub, namespace: "t", log: log},
-		bond:    &Bond{seen: seen{epoch: 2}}, noted: func() {}, log: log,
+		sources: sources,
+		contact: &Contact{tenant: tenant, hub: hub, namespace: "t", log: env.Log},
+		bond:    &Bond{seen: seen{epoch: 2}}, noted: func() {}, log: env.Log,
+	}
+}
+
+func envOf(tenant, hub client.Client) *syncer.Env {
+	return &syncer.Env{
+		Tenant: tenant, TenantLive: tenant, Hub: hub, HubLive: hub, Namespace: "t", Defaults: &defaults{},
+		Emit: func(syncer.Event) {}, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
 	}
 }
 
@@ -81,7 +91,7 @@ func TestAnEpochIsNotedOnceTheHubHasEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tenant, hub := fakes(t, 3)
 		noted := 0
-		e := epochsOf(tenant, hub)
+		e := epochsOf(t, tenant, hub)
 		e.noted = func() {
 			noted++
 			for _, o := range []client.Object{
@@ -122,7 +132,7 @@ func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				tenant, hub := fakes(t, -1)
 				tries := 0
-				e := epochsOf(tenant, interceptor.NewClient(hub, interceptor.Funcs{
+				e := epochsOf(t, tenant, interceptor.NewClient(hub, interceptor.Funcs{
 					Apply: func(ctx context.Context, to client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 						b, err := json.Marshal(o)
 						if err != nil {

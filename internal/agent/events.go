@@ -4,16 +4,17 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
 )
 
 const (
@@ -27,68 +28,54 @@ const (
 
 // recorder writes events in the background. When it can't keep up or the API server is away
 // for long, events are dropped and counted: the condition says the same.
+//
+// client-go's recorder cannot replace it: that one cannot name events, and merges events that
+// differ only in their note.
 type recorder struct {
-	tenant   client.Client
-	instance string
-	log      *slog.Logger
-	metrics  *metrics
-	queue    chan *eventsv1.Event
+	tenant               client.Client
+	instance, clusterUID string
+	log                  *slog.Logger
+	metrics              *syncer.Metrics
+	queue                chan *eventsv1.Event
 }
 
-func newRecorder(tenant client.Client, instance string, log *slog.Logger, m *metrics) *recorder {
-	return &recorder{tenant: tenant, instance: instance, log: log, metrics: m, queue: make(chan *eventsv1.Event, eventQueue)}
-}
-
-// happening is what an event tells.
-type happening struct {
-	about v1.ObjectReference
-	// name of the event: what happens under one name is told once, by whatever agent.
-	name    string
-	warning bool
-	reason  string
-	note    string
-}
-
-// say queues the event that tells a verdict.
-func (r *recorder) say(s *v1.Service, v service.Verdict) {
-	h := happening{
-		about:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
-		name:    fmt.Sprintf("%s.%x", s.Name, time.Now().UnixNano()),
-		warning: !v.Good(), reason: v.Reason, note: v.Message,
-	}
-	if v.Reason == clusterv1.ReasonProgrammed && v.Message == "" {
-		h.note = "Served"
-	}
-	r.tell(h)
+func newRecorder(tenant client.Client, instance, clusterUID string, log *slog.Logger, m *syncer.Metrics) *recorder {
+	return &recorder{tenant: tenant, instance: instance, clusterUID: clusterUID, log: log, metrics: m, queue: make(chan *eventsv1.Event, eventQueue)}
 }
 
 // tell queues an event.
-func (r *recorder) tell(h happening) {
-	e := newEvent(r.instance, h)
+func (r *recorder) tell(h syncer.Event) {
+	e := newEvent(r.instance, r.clusterUID, h)
 	select {
 	case r.queue <- e:
 	default:
-		r.metrics.eventsDropped.Inc()
+		r.metrics.EventsDropped.Inc()
 	}
 }
 
-// newEvent is the object that tells a happening.
-func newEvent(instance string, h happening) *eventsv1.Event {
+// newEvent converts h to an API object.
+func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
+	if h.About == (v1.ObjectReference{}) {
+		h.About = v1.ObjectReference{APIVersion: "v1", Kind: "Namespace", Name: metav1.NamespaceSystem, UID: types.UID(clusterUID)}
+	}
+	if h.Name == "" {
+		h.Name = fmt.Sprintf("%s.%x", h.About.Name, time.Now().UnixNano())
+	}
 	e := &eventsv1.Event{
-		ObjectMeta:          metav1.ObjectMeta{Namespace: h.about.Namespace, Name: h.name},
+		ObjectMeta:          metav1.ObjectMeta{Namespace: h.About.Namespace, Name: h.Name},
 		EventTime:           metav1.NowMicro(),
 		ReportingController: reporter,
 		ReportingInstance:   instance,
 		Action:              eventAction,
-		Reason:              h.reason,
+		Reason:              h.Reason,
 		Type:                v1.EventTypeNormal,
-		Note:                service.Cut(h.note),
-		Regarding:           h.about,
+		Note:                service.Cut(h.Note),
+		Regarding:           h.About,
 	}
 	if e.Namespace == "" {
 		e.Namespace = metav1.NamespaceDefault
 	}
-	if h.warning {
+	if h.Warning {
 		e.Type = v1.EventTypeWarning
 	}
 	return e
@@ -96,10 +83,9 @@ func newEvent(instance string, h happening) *eventsv1.Event {
 
 // Start writes until ctx ends.
 func (r *recorder) Start(ctx context.Context) error {
-	done := make(chan struct{})
+	var wg sync.WaitGroup
 	for range eventWriters {
-		go func() {
-			defer func() { done <- struct{}{} }()
+		wg.Go(func() {
 			for {
 				select {
 				case e := <-r.queue:
@@ -108,11 +94,9 @@ func (r *recorder) Start(ctx context.Context) error {
 					return
 				}
 			}
-		}()
+		})
 	}
-	for range eventWriters {
-		<-done
-	}
+	wg.Wait()
 	return nil
 }
 
@@ -139,6 +123,6 @@ func (r *recorder) write(ctx context.Context, e *eventsv1.Event) {
 }
 
 func (r *recorder) drop(e *eventsv1.Event, err error) {
-	r.metrics.eventsDropped.Inc()
+	r.metrics.EventsDropped.Inc()
 	r.log.Warn("event not written", "namespace", e.Namespace, "about", e.Regarding.Kind+" "+e.Regarding.Name, "reason", e.Reason, "err", err)
 }

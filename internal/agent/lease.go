@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/version"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -33,7 +34,7 @@ type lease struct {
 	// now asks for a look and a renewal at once.
 	now     chan struct{}
 	log     *slog.Logger
-	metrics *metrics
+	metrics *syncer.Metrics
 
 	// newest are the objects of the hub that changed last, as the caches know them.
 	newest func(context.Context) ([]client.Object, error)
@@ -94,11 +95,11 @@ func (l *lease) renew(ctx context.Context) (broken, err error) {
 		return broken, nil
 	}
 	l.wrote, err = renewLease(ctx, l.contact.hub, l.contact.namespace, l.contact.instance, l.bond.clusterUID, l.bond.noted.Load())
-	l.metrics.wrote(hubCluster, "lease", err)
+	l.metrics.RecordWrite(syncer.Hub, "lease", err)
 	if err != nil {
 		return nil, err
 	}
-	l.metrics.leaseRenewed.Set(float64(l.wrote.Unix()))
+	l.metrics.LeaseRenewed.Set(float64(l.wrote.Unix()))
 	return nil, nil
 }
 
@@ -129,7 +130,7 @@ func (l *lease) outlived(ctx context.Context) (broken, err error) {
 			return errOlderHub, nil
 		case err != nil:
 			return nil, fmt.Errorf("reading %s in the hub: %w", k.GetName(), err)
-		case older(is.GetResourceVersion(), k.GetResourceVersion()):
+		case syncer.Older(is.GetResourceVersion(), k.GetResourceVersion()):
 			return errOlderHub, nil
 		}
 	}
@@ -172,7 +173,7 @@ func renewLease(ctx context.Context, hub client.Client, namespace, instance, clu
 		WithHolderIdentity(instance).
 		WithLeaseDurationSeconds(int32(3 * leasePeriod / time.Second)).
 		WithRenewTime(now))
-	if err := hub.Apply(ctx, a, client.FieldOwner(fieldManager), client.ForceOwnership); err != nil {
+	if err := hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager), client.ForceOwnership); err != nil {
 		return metav1.MicroTime{}, fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
 	}
 	return now, nil
@@ -185,7 +186,7 @@ func refusedOnLease(ctx context.Context, hub client.Client, namespace, clusterUI
 	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(map[string]string{
 		v1alpha1.AnnotationRefused: clusterUID + " " + time.Now().UTC().Format(time.RFC3339),
 	})
-	if err := hub.Apply(ctx, a, client.FieldOwner(fieldManager+"-refused"), client.ForceOwnership); err != nil {
+	if err := hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager+"-refused"), client.ForceOwnership); err != nil {
 		return fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
 	}
 	return nil

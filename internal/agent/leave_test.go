@@ -7,7 +7,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	v1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -30,7 +29,7 @@ func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
 	if s, err := w.get(t.Context(), "goes"); err != nil || !service.Finalized(s) {
 		t.Fatalf("the Service doesn't wait for the hub: %v", err)
 	}
-	left, err := agent.Leave(t.Context(), w.tenant.api, w.filter, w.log)
+	left, err := service.Leave(t.Context(), w.tenant.api, w.filter, w.log)
 	if err != nil || left != 2 {
 		t.Errorf("%d Services, %v", left, err)
 	}
@@ -71,7 +70,7 @@ func TestLeaveTakesNothingOfTheClouds(t *testing.T) {
 		{own, 1}, {own, 0},
 		{service.Filter{ClassPrefix: own.ClassPrefix, ExposeLoadBalancers: true}, 0},
 	} {
-		if left, err := agent.Leave(t.Context(), w.tenant.api, run.f, w.log); err != nil || left != run.left {
+		if left, err := service.Leave(t.Context(), w.tenant.api, run.f, w.log); err != nil || left != run.left {
 			t.Errorf("%+v: %d Services, %v", run.f, left, err)
 		}
 		for _, name := range []string{"asks", "quiet", "goes"} {
@@ -79,7 +78,7 @@ func TestLeaveTakesNothingOfTheClouds(t *testing.T) {
 		}
 	}
 	w.patch("goes", `{"metadata":{"finalizers":null}}`)
-	if left, err := agent.Leave(t.Context(), w.tenant.api, service.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
+	if left, err := service.Leave(t.Context(), w.tenant.api, service.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
 		t.Errorf("%d Services that live, %v", left, err)
 	}
 	for _, name := range []string{"asks", "quiet"} {

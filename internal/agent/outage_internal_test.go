@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -40,9 +40,7 @@ func newServing(t *testing.T, log *slog.Logger, apply func(context.Context) erro
 			return err
 		},
 	})
-	s := epochsOf(tenant, hub).services
-	s.services, s.waiting, s.failing, s.refused, s.gone = newMemory[struct{}](), newSince(), newSince(), newSince(), newObserved[types.NamespacedName]()
-	s.events = newRecorder(tenant, "agent", s.log, s.metrics)
+	s := service.NewSource(envOf(tenant, hub), service.Filter{Unclassed: true}).Controllers()[0].Reconciler
 	return newRetrying(s, "service", log), told
 }
 
@@ -75,8 +73,8 @@ func TestAHubThatIsAwayForLongIsTriedOnSoon(t *testing.T) {
 			return nil
 		})
 		serveUntil(t, r, func() bool { return !wrote.IsZero() })
-		if !strings.Contains(told.String(), service.ReasonHubUnreachable) {
-			t.Errorf("nobody was told %s", service.ReasonHubUnreachable)
+		if !strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
+			t.Errorf("nobody was told %s", syncer.ReasonHubUnreachable)
 		}
 		if late := wrote.Sub(knowsRoles); late > retryMostOfFew {
 			t.Errorf("written %s after the hub was back", late)
@@ -91,10 +89,10 @@ func TestAHubThatNeverAnswersIsAway(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		end := time.Now().Add(tellAfter + 3*attempt)
+		end := time.Now().Add(syncer.ReportDelay + 3*syncer.ReconcileTimeout)
 		serveUntil(t, r, func() bool { return time.Now().After(end) })
-		if !strings.Contains(told.String(), service.ReasonHubUnreachable) {
-			t.Errorf("nobody was told %s, only %q", service.ReasonHubUnreachable, told)
+		if !strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
+			t.Errorf("nobody was told %s, only %q", syncer.ReasonHubUnreachable, told)
 		}
 	})
 }
@@ -109,15 +107,15 @@ func TestWhatAHubAnswersIsSaid(t *testing.T) {
 		})
 		end := time.Now().Add(10 * time.Minute)
 		serveUntil(t, r, func() bool { return time.Now().After(end) })
-		for _, word := range []string{service.ReasonHubRefuses, "failed calling webhook"} {
+		for _, word := range []string{syncer.ReasonHubRefuses, "failed calling webhook"} {
 			if !strings.Contains(told.String(), word) {
 				t.Errorf("nobody was told %q, only %q", word, told)
 			}
 		}
-		if strings.Contains(told.String(), service.ReasonHubUnreachable) {
-			t.Errorf("the user is told %s", service.ReasonHubUnreachable)
+		if strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
+			t.Errorf("the user is told %s", syncer.ReasonHubUnreachable)
 		}
-		if most := int(10*time.Minute/answeredRetry + 2*tellAfter/retryMostOfFew); tries > most {
+		if most := int(10*time.Minute/syncer.ErrorRetry + 2*syncer.ReportDelay/retryMostOfFew); tries > most {
 			t.Errorf("tried %d times in ten minutes, and %d should be enough", tries, most)
 		}
 		if lines := strings.Count(log.String(), "\n"); lines != 1 {

@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
+	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
@@ -126,8 +127,8 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 }
 
 // members follow Machines and Clusters in a management cluster whose hub is another one.
-func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) agent.Members {
-	return func(mgr manager.Manager, hub agent.Hub) (func(types.NamespacedName), error) {
+func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) machine.Members {
+	return func(mgr manager.Manager, hub machine.Hub) (func(types.NamespacedName), error) {
 		watcher, err := client.NewWithWatch(apiretry.Config(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
 		if err != nil {
 			return nil, fmt.Errorf("making the management cluster's client: %w", err)
@@ -171,7 +172,7 @@ func AgentLeave(ctx context.Context, o AgentOptions) error {
 	if err != nil {
 		return fmt.Errorf("making the cluster's client: %w", err)
 	}
-	left, err := agent.Leave(ctx, tenant, o.Filter, o.Logger)
+	left, err := service.Leave(ctx, tenant, o.Filter, o.Logger)
 	o.Logger.Info("the agent's word is taken out of Services", "services", left)
 	if err != nil {
 		return fmt.Errorf("not all Services are let go, run it again: %w", err)

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
@@ -139,7 +140,7 @@ func targetRung(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.
 		}
 	}
 	if until, ok := heldUntil(g); ok && r.State == OK {
-		r.State, r.Reason = Warning, service.ReasonNodesMissing
+		r.State, r.Reason = Warning, syncer.ReasonNodesMissing
 		r.Message += fmt.Sprintf("; most Nodes of the cluster are missing, and stay targets until %s", until)
 	}
 	return r

@@ -7,6 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -27,9 +28,9 @@ func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 		text := fmt.Sprintf("most Nodes are missing and nobody was seen to delete them: they stay targets until %s. Bring them back, or write an earlier time to the annotation %s of TargetGroup %s/%s",
 			until, v1alpha1.AnnotationHeldUntil, g.Namespace, g.Name)
 		if r.Reason == "" {
-			r.Reason, r.Message = service.ReasonNodesMissing, text
+			r.Reason, r.Message = syncer.ReasonNodesMissing, text
 		} else {
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: service.ReasonNodesMissing + ": " + text})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: syncer.ReasonNodesMissing + ": " + text})
 		}
 	}
 	return r, r.Reason != ""

@@ -7,7 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -186,7 +186,7 @@ func (a *agent) step() bool {
 			continue
 		}
 		// Here Services go by their deletion only, and it is seen.
-		if keep, _ := service.Orphan(service.Evidence{Made: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
+		if keep, _ := syncer.Orphan(syncer.Evidence{Made: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
 			continue
 		}
 		uid := have.UID

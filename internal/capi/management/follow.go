@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
@@ -72,7 +72,7 @@ func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	follows := p.follows()
 	held, err := time.Parse(time.RFC3339, p.Hub.Annotations[v1alpha1.AnnotationHeldUntil])
 	if err != nil {
-		held = p.Now.Add(service.HeldFor)
+		held = p.Now.Add(syncer.HeldFor)
 	}
 	for i := range p.Hub.Spec.Targets {
 		t := *p.Hub.Spec.Targets[i].DeepCopy()

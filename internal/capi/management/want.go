@@ -1,13 +1,11 @@
 package management
 
 import (
-	"slices"
-
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	"fairlead.dev/fairlead/internal/translate"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -79,15 +77,7 @@ func wish(l, have *clusterv1.LoadBalancer) []string {
 
 // Same says that the hub has what is wanted. have is nil where it has none.
 func (w *Wanted) Same(have *clusterv1.LoadBalancer) bool {
-	if have == nil || !slices.Contains(have.Finalizers, clusterv1.Finalizer) || !equality.Semantic.DeepEqual(have.Spec, w.Spec) {
-		return false
-	}
-	for k, v := range w.Annotations {
-		if have.Annotations[k] != v {
-			return false
-		}
-	}
-	return true
+	return syncer.Matches(have, syncer.LoadBalancer("", w.Annotations, w.Spec))
 }
 
 // Labels of a TargetGroup in the hub: what the LoadBalancer selects it by, and that it is of Machines.

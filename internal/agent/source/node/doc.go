@@ -5,7 +5,9 @@
 //	Targets, groups in the hub ── Place ──▶ nodes-0, nodes-1, … (at most 100 targets each)
 //	what the Nodes answered ── Checking ──▶ whether kube-proxy's health is asked, or the nodePorts
 //
-// Pure. A Node is no target while it is being deleted, is labelled
+// These functions are pure; NewSource returns the controllers that call them.
+//
+// A Node is no target while it is being deleted, is labelled
 // node.kubernetes.io/exclude-from-external-load-balancers (a value that parses as false counts as
 // no label, as in k8s.io/cloud-provider), or has no address. It drains, open connections live on, with the
 // cluster autoscaler's taint or the annotation loadbalancer.cluster.x-k8s.io/disabled. A cordon

@@ -3,7 +3,6 @@ package service_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -208,35 +207,5 @@ func TestNamesAreLabelsAndTellNamespacesApart(t *testing.T) {
 	}
 	if _, ok := service.Origin(hubs(func(l *clusterv1.LoadBalancer) { l.Name = "other" })); ok {
 		t.Error("an origin is believed under another name")
-	}
-}
-
-func TestOrphan(t *testing.T) {
-	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	at := func(d time.Duration) string { return now.Add(d).Format(time.RFC3339) }
-	for _, c := range []struct {
-		e    service.Evidence
-		keep bool
-		held time.Duration
-	}{
-		{service.Evidence{Made: true, Listed: true, Absent: true, Deleted: true}, false, 0},
-		{service.Evidence{Made: true, Listed: true, Absent: true}, true, service.HeldFor},
-		{service.Evidence{Made: true, Listed: true, Absent: true, HeldUntil: at(time.Hour)}, true, time.Hour},
-		{service.Evidence{Made: true, Listed: true, Absent: true, HeldUntil: at(0)}, false, 0},
-		{service.Evidence{Made: true, Listed: true, Absent: true, HeldUntil: "tomorrow"}, true, service.HeldFor},
-		{service.Evidence{Made: true, Listed: true, Absent: true, Deleted: true, HeldUntil: at(time.Hour)}, false, 0},
-		{service.Evidence{Listed: true, Absent: true, Deleted: true}, true, 0},
-		{service.Evidence{Made: true, Absent: true, Deleted: true}, true, 0},
-		{service.Evidence{Made: true, Listed: true, Deleted: true, HeldUntil: at(0)}, true, 0},
-	} {
-		c.e.Now = now
-		keep, until := service.Orphan(c.e)
-		held := time.Duration(0)
-		if !until.IsZero() {
-			held = until.Sub(now)
-		}
-		if (keep != "") != c.keep || held != c.held {
-			t.Errorf("%+v: %q, held for %s", c.e, keep, held)
-		}
 	}
 }

@@ -6,7 +6,8 @@
 //	Service of another load balancer ── Front, Backend ──▶ the same, to that one's addresses
 //	Service, LoadBalancer, Problems ── Judge, Ingress ──▶ condition, event, status.loadBalancer or annotation
 //
-// Pure: values in, values out. The predicates are those of k8s.io/cloud-provider
+// These functions are pure; NewSource connects them to the sync loop.
+// The predicates are those of k8s.io/cloud-provider
 // where it has any. What a LoadBalancer takes from a Service:
 //
 //	loadBalancerClass fairlead.dev/X, else annotation fairlead.dev/class   className

@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 )
 
@@ -104,7 +105,7 @@ func Hold(e Emptied) (targets []v1alpha1.Target, until time.Time) {
 	}
 	until, err := time.Parse(time.RFC3339, e.HeldUntil)
 	if err != nil {
-		until = e.Now.Add(HeldFor).Truncate(time.Second)
+		until = e.Now.Add(syncer.HeldFor).Truncate(time.Second)
 	}
 	if !e.Now.Before(until) {
 		return nil, time.Time{}

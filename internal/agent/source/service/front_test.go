@@ -10,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -151,11 +152,11 @@ func TestHoldOfABackend(t *testing.T) {
 		{"new", service.Emptied{Backend: fresh}, fresh, 0, ""},
 		{"another address", service.Emptied{Have: old, Backend: fresh}, fresh, 0, ""},
 		{"none yet", service.Emptied{}, nil, 0, service.ReasonNoBackend},
-		{"gone, nobody saw it", service.Emptied{Have: old}, old, service.HeldFor, service.ReasonBackendMissing},
+		{"gone, nobody saw it", service.Emptied{Have: old}, old, syncer.HeldFor, service.ReasonBackendMissing},
 		{"gone, and that was seen", service.Emptied{Have: old, Seen: true}, nil, 0, service.ReasonNoBackend},
 		{"held already", service.Emptied{Have: old, HeldUntil: in(time.Hour)}, old, time.Hour, service.ReasonBackendMissing},
 		{"held for long enough", service.Emptied{Have: old, HeldUntil: in(0)}, nil, 0, service.ReasonNoBackend},
-		{"no time", service.Emptied{Have: old, HeldUntil: "tomorrow"}, old, service.HeldFor, service.ReasonBackendMissing},
+		{"no time", service.Emptied{Have: old, HeldUntil: "tomorrow"}, old, syncer.HeldFor, service.ReasonBackendMissing},
 		{"back", service.Emptied{Have: old, Backend: old, HeldUntil: in(time.Hour)}, old, 0, ""},
 	} {
 		c.e.Now = now

@@ -2,6 +2,7 @@ package service_test
 
 import (
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ func FuzzAnnotations(f *testing.F) {
 			s.Spec.LoadBalancerIP = ip
 		})
 		w := service.Want(s, class, nil)
-		if !w.Equal(service.Want(s, class, nil)) {
+		if !reflect.DeepEqual(w, service.Want(s, class, nil)) {
 			t.Fatal("another answer to the same question")
 		}
 		for _, a := range w.Spec.Addresses {

@@ -22,10 +22,6 @@ const (
 	ReasonTargetPortMismatch = "TargetPortMismatch"
 	// ReasonNameTaken: somebody else made a LoadBalancer of that name in the hub; ask the hub's operator.
 	ReasonNameTaken = "NameTaken"
-	// ReasonHubRefuses: the hub doesn't let the agent write; the message says why.
-	ReasonHubRefuses = "HubRefuses"
-	// ReasonHubUnreachable: the agent can't write to the hub; ask the hub's operator. It goes on by itself.
-	ReasonHubUnreachable = "HubUnreachable"
 	// ReasonNoBackend: the Service's own load balancer has no address, to which the hub would send; see to the controller that gives it one.
 	ReasonNoBackend = "NoBackend"
 	// ReasonBackendMissing: the Service's own load balancer shows no address any more and nobody was seen to take it; see to the controller that gives it one. The last one is sent to for a day.
@@ -34,8 +30,6 @@ const (
 	ReasonServicesMissing = "ServicesMissing"
 	// ReasonLoadBalancersMissing: LoadBalancers of a management cluster are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day.
 	ReasonLoadBalancersMissing = "LoadBalancersMissing"
-	// ReasonNodesMissing: most Nodes are gone and nobody was seen to delete them; see to the cluster. They stay targets for a day.
-	ReasonNodesMissing = "NodesMissing"
 )
 
 // Verdict is what a Service's user reads. The zero value says nothing yet: what was said before stays.

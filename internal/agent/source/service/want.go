@@ -1,16 +1,16 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/cloud-provider/service/helpers"
 )
@@ -220,32 +220,17 @@ func (w *Wanted) refuse(field, message string) {
 	w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: message, Refuses: true})
 }
 
-// Same tells whether the hub has what is wanted. className is the manager's where the Service
-// names none.
-func (w Wanted) Same(l *clusterv1.LoadBalancer) bool {
-	have := l.Spec
-	if w.Spec.ClassName == "" {
-		have.ClassName = ""
-	}
-	for k, v := range w.Annotations {
-		if l.Annotations[k] != v {
-			return false
-		}
-	}
-	return slices.Contains(l.Finalizers, clusterv1.Finalizer) && equality.Semantic.DeepEqual(have, w.Spec)
+// ClassChanged reports whether l was created for another class than the Service now names. The
+// class is immutable, so l must be deleted first.
+func ClassChanged(class string, l *clusterv1.LoadBalancer) bool {
+	return l != nil && l.Annotations[v1alpha1.AnnotationClass] != class
 }
 
-// Reborn tells whether the hub's LoadBalancer must go first: its class can't be changed.
-func (w Wanted) Reborn(l *clusterv1.LoadBalancer) bool {
-	return l.Annotations[v1alpha1.AnnotationClass] != w.Class()
-}
-
-// Class is the one that the Service names; empty: none.
-func (w Wanted) Class() string { return w.Annotations[v1alpha1.AnnotationClass] }
-
-// Equal tells whether two are the same.
-func (w Wanted) Equal(o Wanted) bool {
-	return maps.Equal(w.Annotations, o.Annotations) && equality.Semantic.DeepEqual(w.Spec, o.Spec)
+// LoadBalancer returns the desired hub object. If the Service names no class, it keeps the class
+// of existing, or uses defaultClass.
+func (w Wanted) LoadBalancer(name string, existing *clusterv1.LoadBalancer, defaultClass string) *clusterv1.LoadBalancer {
+	w.Spec.ClassName = cmp.Or(w.Spec.ClassName, deref(existing).Spec.ClassName, defaultClass)
+	return syncer.LoadBalancer(name, w.Annotations, w.Spec)
 }
 
 // list splits a list with commas.

@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -124,7 +125,7 @@ func TestWant(t *testing.T) {
 				t.Errorf("problems %q, want %q", problems, c.problems)
 			}
 			again := hubs(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
-			if next := service.Want(c.s, c.class, again); !next.Same(again) || next.Reborn(again) {
+			if next := service.Want(c.s, c.class, again); !syncer.Matches(again, next.LoadBalancer("", again, "")) || service.ClassChanged(c.class, again) {
 				t.Errorf("what was written is written again: %+v", next)
 			}
 		})
@@ -217,13 +218,13 @@ func TestClassChangeNeedsANewLoadBalancer(t *testing.T) {
 	was := service.Want(web(), "edge", nil)
 	l := hubs(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = was.Spec, was.Annotations })
 	for class, want := range map[string]bool{"edge": false, "gold": true, "": true} {
-		if got := service.Want(web(), class, l).Reborn(l); got != want {
+		if got := service.ClassChanged(class, l); got != want {
 			t.Errorf("from edge to %q: %t", class, got)
 		}
 	}
 	defaulted := hubs(func(l *clusterv1.LoadBalancer) { l.Spec = plain(); l.Spec.ClassName = "edge" })
 	w := service.Want(web(), "", defaulted)
-	if w.Reborn(defaulted) || !w.Same(defaulted) {
+	if service.ClassChanged("", defaulted) || !syncer.Matches(defaulted, w.LoadBalancer("", defaulted, "other")) {
 		t.Error("the manager's default isn't left alone")
 	}
 }

@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+var key = types.NamespacedName{Namespace: "default", Name: "web"}
+
+func TestRetryingPacesEachKeyAndIsQuietAtTheEnd(t *testing.T) {
+	fails := errors.New("away")
+	r := newRetrying(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {
+		return reconcile.Result{}, fails
+	}), "test", slog.New(slog.DiscardHandler))
+	req := reconcile.Request{NamespacedName: key}
+	last := time.Duration(0)
+	for i := range 20 {
+		result, err := r.Reconcile(t.Context(), req)
+		if err != nil || result.RequeueAfter < last || result.RequeueAfter > retryMost {
+			t.Fatalf("try %d: %+v, %v", i, result, err)
+		}
+		last = result.RequeueAfter
+	}
+	if last != retryMostOfFew {
+		t.Errorf("one alone ends at %s", last)
+	}
+	for i := range 5 * retryRate {
+		many := reconcile.Request{NamespacedName: types.NamespacedName{Name: fmt.Sprint(i)}}
+		if _, err := r.Reconcile(t.Context(), many); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if result, _ := r.Reconcile(t.Context(), req); result.RequeueAfter != retryMost {
+		t.Errorf("one of many ends at %s", result.RequeueAfter)
+	}
+	if result, _ := r.Reconcile(t.Context(), reconcile.Request{}); result.RequeueAfter != retryFirst {
+		t.Errorf("another key waits %s", result.RequeueAfter)
+	}
+	stopping, cancel := context.WithCancel(t.Context())
+	cancel()
+	if result, err := r.Reconcile(stopping, req); err != nil || !result.IsZero() {
+		t.Errorf("while stopping: %+v, %v", result, err)
+	}
+}

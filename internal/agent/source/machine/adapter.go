@@ -1,0 +1,270 @@
+// Package machine is the agent's source for LoadBalancers that target Cluster API Machines in a
+// management cluster. The pure decisions are in package management.
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/capi/management"
+	"fairlead.dev/fairlead/internal/diag"
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// errIsHub says what to do.
+var errIsHub = errors.New("this cluster is the hub itself, whose manager follows its Machines: run this agent without --management")
+
+// adapter implements syncer.Adapter and Hub. It wraps its loop to pause it while a manager runs
+// in the management cluster.
+type adapter struct {
+	*syncer.Env
+	*syncer.Loop[*clusterv1.LoadBalancer, *clusterv1.LoadBalancer]
+	writer  *syncer.Writer
+	trigger syncer.Trigger
+	proxied func(class string) (yes, known bool)
+	// enqueueMembers notifies the Machine controllers of a change in the hub.
+	enqueueMembers func(syncer.Key)
+	silent         *silence
+	beside         *beside
+	deletedGroups  syncer.Deletions[syncer.Key]
+}
+
+// NewSource returns the source for a management cluster, and adds its Machine controllers to mgr.
+func NewSource(env *syncer.Env, mgr manager.Manager, members Members) (syncer.Source, error) {
+	if env.HubUID == env.ClusterUID {
+		return nil, errIsHub
+	}
+	r := &adapter{Env: env, writer: syncer.NewWriter(env), proxied: env.Defaults.Proxied, silent: newSilence(), beside: newBeside(env.TenantLive, env.Log)}
+	r.Loop = syncer.NewLoop[*clusterv1.LoadBalancer, *clusterv1.LoadBalancer]("mirrors", r.writer, r)
+	env.Metrics.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fairlead_agent_stands_still", Help: "1 while a manager leads in the management cluster, so that the agent leaves Machines and Clusters alone.",
+	}, r.beside.stands))
+	r.beside.changed = func(ctx context.Context) {
+		all, err := syncer.List[*clusterv1.LoadBalancer](ctx, r.Tenant, &clusterv1.LoadBalancerList{}, client.UnsafeDisableDeepCopy)
+		if err != nil {
+			r.Log.Error("failed to enqueue LoadBalancers after pausing or resuming", "err", err)
+		}
+		for key := range all {
+			r.trigger.Enqueue(key)
+		}
+	}
+	var err error
+	if r.enqueueMembers, err = members(mgr, r); err != nil {
+		return nil, err
+	}
+	return r, mgr.Add(r.beside)
+}
+
+func (r *adapter) Controllers() []syncer.Controller {
+	controllers := r.Loop.Controllers()
+	controllers[0].Reconciler = r
+	return controllers
+}
+
+func (r *adapter) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+	if why, known := r.beside.still(); why != "" {
+		ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
+		defer cancel()
+		return r.standStill(ctx, req.NamespacedName, why, known)
+	}
+	return r.Loop.Reconcile(ctx, req)
+}
+
+func (*adapter) HubName(key syncer.Key) string { return management.Name(key) }
+
+func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return management.Origin(o) }
+
+func (*adapter) NewLists() (tenant, hub client.ObjectList) {
+	return &clusterv1.LoadBalancerList{}, &clusterv1.LoadBalancerList{}
+}
+
+func (r *adapter) Watches() []syncer.Watch {
+	notify := func(keys []syncer.Key) []syncer.Key {
+		for _, key := range keys {
+			r.enqueueMembers(key)
+		}
+		return keys
+	}
+	return []syncer.Watch{
+		r.trigger.Watch(),
+		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
+			if key := client.ObjectKeyFromObject(e.Object); e.Type == syncer.Created {
+				r.deletedGroups.Forget(key)
+			} else if e.Type == syncer.Deleted && !moving(e.Object) {
+				r.deletedGroups.Add(key)
+			}
+			if of, _, ok := management.Local(e.Object); ok {
+				return []syncer.Key{of}
+			}
+			return nil
+		}),
+		syncer.WatchKind(syncer.Hub, func(_ context.Context, e syncer.WatchEvent[*clusterv1.LoadBalancer]) []syncer.Key {
+			notify(e.Owners(management.Origin))
+			return nil // the loop has its own watch
+		}),
+		syncer.WatchWritten(r.writer, func(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
+			return notify(e.Owners(management.Origin))
+		}),
+	}
+}
+
+// moving reports whether an object is moving to another management cluster, whose agent takes
+// over the hub objects.
+func moving(o metav1.Object) bool {
+	_, ok := o.GetAnnotations()[clusterv1.MoveAnnotation]
+	return ok
+}
+
+func owns(key syncer.Key, o metav1.Object) bool {
+	origin, ok := management.Origin(o)
+	return ok && origin == key
+}
+
+func (*adapter) Observe(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool {
+	return e.Type == syncer.Deleted && !moving(e.Object)
+}
+
+func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
+	switch {
+	case l.DeletionTimestamp == nil && management.Mirrored(l):
+		return syncer.Sync
+	case !controllerutil.ContainsFinalizer(l, clusterv1.MirrorFinalizer):
+		return syncer.Skip
+	case moving(l):
+		return syncer.Detach
+	}
+	return syncer.Release
+}
+
+// Prepare records the finalizer, the class and the hub's identity before the first hub write.
+func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) (time.Duration, error) {
+	if r.Decide(l, have) != syncer.Sync {
+		return 0, nil
+	}
+	next := l.DeepCopy()
+	controllerutil.AddFinalizer(next, clusterv1.MirrorFinalizer)
+	if next.Spec.ClassName == "" {
+		next.Spec.ClassName = r.Defaults.Class()
+	}
+	if noted := l.Annotations[clusterv1.HubAnnotation]; r.HubUID != "" && noted != r.HubUID && (noted == "" || r.served(l, have)) {
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, clusterv1.HubAnnotation, r.HubUID)
+	}
+	if equality.Semantic.DeepEqual(l, next) {
+		return 0, nil
+	}
+	return syncer.CacheTimeout, r.writeHere(ctx, l, next, false)
+}
+
+func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (set syncer.Objects, report syncer.ReportFunc, err error) {
+	of, want := management.Key(l), management.Want(l, have)
+	var problem *diag.Problem
+	report = func(ctx context.Context, res syncer.Result) (time.Duration, error) {
+		if res.Problem != nil {
+			// The hub's status still applies if only a TargetGroup failed.
+			problem, res.InSync = res.Problem, want.Same(have)
+			if problem.Reason == clusterv1.ReasonNameTaken {
+				problem.Message += ", which was not made from this LoadBalancer: rename it, or ask the hub's operator"
+			}
+		}
+		next := l.DeepCopy()
+		next.Status = management.Status(l, have, res.InSync, fmt.Sprintf("LoadBalancer %s in namespace %s of the hub", management.Name(of), r.Namespace), problem)
+		return 0, r.say(ctx, l, next)
+	}
+	classChanged := have != nil && have.Spec.ClassName != l.Spec.ClassName
+	switch proxied, known := r.proxied(l.Spec.ClassName); {
+	case snapshot != nil:
+		if l.Spec.ClassName == "" || classChanged {
+			return set, report, nil
+		}
+	case have != nil && !owns(of, have):
+		problem = &diag.Problem{Reason: clusterv1.ReasonNameTaken, Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this one: rename this one, or ask the hub's operator", have.Name)}
+	case have != nil && have.DeletionTimestamp != nil:
+		problem = &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the hub's LoadBalancer is being deleted, and is made again once it is gone"}
+		set.RequeueAfter = syncer.DeletionPollInterval
+	case known && !proxied && l.Spec.ClassName != "":
+		problem = &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("class %q of the hub has no proxies, so that nobody would say when they have stopped: use one that has", l.Spec.ClassName)}
+		set.RequeueAfter = syncer.RejectedRetry
+	}
+	if problem != nil {
+		return set, report, nil
+	}
+	set, err = r.groups(ctx, of, snapshot)
+	switch {
+	case l.Spec.ClassName == "":
+		problem = &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "no class is named, and the hub marks none as default for this Tenant: set spec.className"}
+		set.RequeueAfter = syncer.RejectedRetry
+	case classChanged: // the class is immutable, so delete and recreate
+		set.Primary, set.RequeueAfter = &syncer.Change{Current: have}, syncer.DeletionPollInterval
+	default:
+		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(management.Name(of), want.Annotations, want.Spec), Current: have, Serial: true}
+	}
+	return set, report, err
+}
+
+// AddFinalizer does nothing, because Prepare has added the finalizer.
+func (*adapter) AddFinalizer(_ context.Context, _, _ *clusterv1.LoadBalancer) error { return nil }
+
+// ClearStatus does nothing: a released LoadBalancer keeps its last status.
+func (*adapter) ClearStatus(context.Context, *clusterv1.LoadBalancer) error { return nil }
+
+func (r *adapter) RemoveFinalizer(ctx context.Context, l *clusterv1.LoadBalancer) error {
+	next := l.DeepCopy()
+	controllerutil.RemoveFinalizer(next, clusterv1.MirrorFinalizer)
+	delete(next.Annotations, clusterv1.HubAnnotation)
+	return r.writeHere(ctx, l, next, false)
+}
+
+func (*adapter) Forget(syncer.Key) {}
+
+func (*adapter) RetentionEvent(of syncer.Key, until time.Time) syncer.Event {
+	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.mirrors.%x", until.Unix()), Warning: true, Reason: service.ReasonLoadBalancersMissing,
+		Note: fmt.Sprintf("LoadBalancer %s, and perhaps others, are missing and nobody was seen to delete them: the hub serves them on until %s. The Tenant's condition Ready in the hub names all. "+
+			"Create a LoadBalancer again to keep what it had; create and delete it to give that up at once", of, until.UTC().Format(time.RFC3339))}
+}
+
+// served says that the hub's proxies serve a LoadBalancer as it is to be there.
+func (r *adapter) served(l, have *clusterv1.LoadBalancer) bool {
+	want := management.Want(l, have)
+	return want.Same(have) && management.Served(have)
+}
+
+// say writes the status.
+func (r *adapter) say(ctx context.Context, l, next *clusterv1.LoadBalancer) error {
+	if equality.Semantic.DeepEqual(l.Status, next.Status) {
+		return nil
+	}
+	return r.writeHere(ctx, l, next, true)
+}
+
+// writeHere writes what differs, if the LoadBalancer is as it was read: the controller of members writes there, too. Where it
+// isn't, or is gone, its change wakes us.
+func (r *adapter) writeHere(ctx context.Context, l, next *clusterv1.LoadBalancer, status bool) error {
+	patch := client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{})
+	var err error
+	if status {
+		err = r.Tenant.Status().Patch(ctx, next, patch, client.FieldOwner(syncer.FieldManager))
+	} else {
+		err = r.Tenant.Patch(ctx, next, patch, client.FieldOwner(syncer.FieldManager))
+	}
+	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+		return nil
+	}
+	r.Metrics.RecordWrite(syncer.Tenant, "loadbalancer", err)
+	if err != nil {
+		return fmt.Errorf("writing LoadBalancer %s: %w", management.Key(l), err)
+	}
+	return nil
+}

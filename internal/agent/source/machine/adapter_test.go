@@ -1,0 +1,56 @@
+package machine
+
+import (
+	"errors"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The hub's word on a Machine counts where it serves the LoadBalancer, and is the one that did.
+func TestWhoseWordProves(t *testing.T) {
+	looked := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: "edge"}, Status: clusterv1.LoadBalancerStatus{Conditions: []metav1.Condition{{Type: clusterv1.ConditionAccepted, Status: metav1.ConditionTrue}}}}
+	other := looked.DeepCopy()
+	other.Spec.ClassName = "service"
+	proxied := func(class string) (bool, bool) { return class == "edge", true }
+	for name, c := range map[string]struct {
+		noted, is string
+		have      *clusterv1.LoadBalancer
+		proves    bool
+	}{
+		"the hub that served it":              {"one", "one", looked, true},
+		"another one":                         {"one", "other", looked, false},
+		"none was noted":                      {"", "one", looked, false},
+		"it doesn't say who it is":            {"one", "", looked, true},
+		"a class without proxies":             {"one", "one", other, false},
+		"it has none":                         {"one", "one", nil, false},
+		"its manager hasn't looked, or can't": {"one", "one", &clusterv1.LoadBalancer{}, false},
+	} {
+		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{clusterv1.HubAnnotation: c.noted}}}
+		if why := (&adapter{Env: &syncer.Env{HubUID: c.is}, proxied: proxied}).unproven(l, c.have); (why == "") != c.proves {
+			t.Errorf("%s: %q", name, why)
+		}
+	}
+}
+
+// A cluster that is its own hub has the manager follow its Machines.
+func TestNoHubMirrorsToItself(t *testing.T) {
+	if _, err := NewSource(&syncer.Env{ClusterUID: "a", HubUID: "a"}, nil, nil); !errors.Is(err, errIsHub) {
+		t.Error(err)
+	}
+}
+
+// What is deleted here because another management cluster has it now was deleted by nobody: the hub serves it on.
+func TestWhatMovesWasDeletedByNobody(t *testing.T) {
+	for name, c := range map[string]struct {
+		annotations map[string]string
+		deleted     bool
+	}{"deleted": {nil, true}, "moved": {map[string]string{clusterv1.MoveAnnotation: ""}, false}} {
+		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: name, Annotations: c.annotations}}
+		if got := new(adapter).Observe(syncer.WatchEvent[*clusterv1.LoadBalancer]{Type: syncer.Deleted, Object: l}); got != c.deleted {
+			t.Errorf("%s: it was seen to be deleted: %v", name, got)
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/capi/management"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// local are the TargetGroups that were made here for a LoadBalancer's Machines, by their number.
+func (r *adapter) local(ctx context.Context, of types.NamespacedName) (map[int]*v1alpha1.TargetGroup, error) {
+	list := &v1alpha1.TargetGroupList{}
+	if err := r.Tenant.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingLabels{v1alpha1.LabelFor: of.Name}); err != nil {
+		return nil, fmt.Errorf("listing TargetGroups: %w", err)
+	}
+	out := map[int]*v1alpha1.TargetGroup{}
+	for i := range list.Items {
+		if for_, n, ok := management.Local(&list.Items[i]); ok && for_ == of {
+			out[n] = &list.Items[i]
+		}
+	}
+	return out, nil
+}
+
+// hubGroups returns the hub's TargetGroups that are named after a LoadBalancer, by number. It
+// reads the cache if snapshot is nil.
+func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (map[int]*v1alpha1.TargetGroup, error) {
+	name, list := management.Name(of), &v1alpha1.TargetGroupList{}
+	if snapshot != nil {
+		list.Items = snapshot.Groups
+	} else if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingLabels{v1alpha1.LabelTargets: name}); err != nil {
+		return nil, fmt.Errorf("listing TargetGroups of the hub: %w", err)
+	}
+	groups := map[int]*v1alpha1.TargetGroup{}
+	for i := range list.Items {
+		if n, ok := management.NumberOf(name, list.Items[i].Name); ok {
+			groups[n] = &list.Items[i]
+		}
+	}
+	return groups, nil
+}
+
+func (r *adapter) Dependencies(ctx context.Context, of syncer.Key) (objects []client.Object, err error) {
+	groups, err := r.hubGroups(ctx, of, nil)
+	for _, g := range groups {
+		if owns(of, g) {
+			objects = append(objects, g)
+		}
+	}
+	return objects, err
+}
+
+// groups returns the desired hub copies of a LoadBalancer's TargetGroups.
+func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
+	local, err := r.local(ctx, of)
+	if err != nil {
+		return set, err
+	}
+	hub, err := r.hubGroups(ctx, of, snapshot)
+	if err != nil {
+		return set, err
+	}
+	name := management.Name(of)
+	for _, n := range sets.List(sets.KeySet(local).Union(sets.KeySet(hub))) {
+		p := management.Pair{
+			Local: local[n], Hub: hub[n], Now: time.Now(),
+			Deleted: r.deletedGroups.Has(syncer.Key{Namespace: of.Namespace, Name: machines.GroupName(of.Name, n)}),
+		}
+		targets, until := management.Follow(p)
+		// The lock keeps a former leader from restoring a target that the new leader has drained.
+		change := syncer.Change{Current: p.Hub, Serial: true, Locked: true}
+		// A locked write keeps other annotations, so retained targets keep their origin's UID and generation.
+		annotations := map[string]string{v1alpha1.AnnotationOrigin: management.OriginOf(of)}
+		if !until.IsZero() {
+			annotations[v1alpha1.AnnotationHeldUntil] = until.UTC().Format(time.RFC3339)
+			set.RequeueAfter = syncer.Soonest(set.RequeueAfter, min(time.Until(until), syncer.RetentionPollInterval))
+			if p.Hub.Annotations[v1alpha1.AnnotationHeldUntil] == "" {
+				change.AfterWrite = func() {
+					r.Log.Warn("retaining missing targets because no removal was observed", "loadbalancer", of, "targetgroup", p.Hub.Name, "until", until)
+				}
+			}
+		} else if p.Local != nil {
+			annotations = p.Says(management.OriginOf(of))
+		}
+		// Never delete a group with another origin. The writer reports it as a name conflict.
+		if !p.Spare(targets) || !owns(of, p.Hub) {
+			change.Desired = syncer.TargetGroup(management.GroupName(name, n), management.Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
+		}
+		set.Dependencies = append(set.Dependencies, change)
+	}
+	return set, nil
+}

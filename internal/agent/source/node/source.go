@@ -1,0 +1,261 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// nodesKey is the one key of the nodes' queue: what changes while one write runs is in the next.
+var nodesKey = syncer.Key{Name: v1alpha1.TargetsNodes}
+
+// nodes keeps the TargetGroups of the tenant's Nodes. It is safe for concurrent use.
+type nodes struct {
+	*syncer.Env
+	writer  *syncer.Writer
+	trigger syncer.Trigger
+	gone    syncer.Deletions[string] // by UID
+
+	mu sync.Mutex // guards the fields below, and serializes writes
+	// doomed are the Nodes that the cluster autoscaler is about to delete, by UID.
+	doomed map[string]Doom
+	// way is how Nodes are checked; empty: as the groups say that are there.
+	way Way
+	// kept are the UIDs of targets that are held.
+	kept map[string]bool
+	// wake has a round begin.
+	wake func()
+}
+
+// NewSource returns the source for Nodes. All Nodes share one set of TargetGroups and have no
+// finalizer or status, so it uses a syncer.Writer without a syncer.Loop.
+func NewSource(env *syncer.Env) syncer.Source {
+	r := &nodes{Env: env, writer: syncer.NewWriter(env)}
+	r.wake = func() { r.trigger.Enqueue(nodesKey) }
+	return r
+}
+
+type groupEvent = syncer.WatchEvent[*v1alpha1.TargetGroup]
+
+// Controllers implements syncer.Source.
+func (r *nodes) Controllers() []syncer.Controller {
+	enqueueIf := func(ok bool) []syncer.Key {
+		if ok {
+			return []syncer.Key{nodesKey}
+		}
+		return nil
+	}
+	health := []syncer.Watch{syncer.WatchKind(syncer.Hub, func(_ context.Context, e groupEvent) []syncer.Key { return enqueueIf(healthChanged(e)) })}
+	return []syncer.Controller{
+		{Name: "nodes", Reconciler: r, Workers: 1, Watches: []syncer.Watch{
+			// A cluster without Nodes also needs a group for its LoadBalancers to select.
+			r.trigger.Watch(nodesKey),
+			syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Node]) []syncer.Key {
+				if e.Type == syncer.Deleted {
+					r.gone.Add(string(e.Object.UID))
+				}
+				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object))
+			}),
+			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
+		}},
+		{Name: "wellness", Reconciler: &wellness{Env: r.Env}, Workers: 1, Watches: health},
+		{Name: "checking", Reconciler: &checking{Env: r.Env, nodes: r, ask: askHealth()}, Workers: 1, Watches: health},
+	}
+}
+
+// checkedBy is how Nodes are checked, if these are their groups.
+func (r *nodes) checkedBy(groups []*v1alpha1.TargetGroup) Way {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.wayFrom(groups)
+}
+
+// wayFrom takes from the groups what an agent before this one decided. r.mu is held.
+func (r *nodes) wayFrom(groups []*v1alpha1.TargetGroup) Way {
+	if r.way == "" {
+		r.way = WayOf(groups)
+	}
+	return r.way
+}
+
+// checkBy has the groups say another way.
+func (r *nodes) checkBy(way Way) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.way = way
+	r.wake()
+}
+
+// holds tells whether the target of a UID is held, though its Node is missing.
+func (r *nodes) holds(uid string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.kept[uid]
+}
+
+// Reconcile writes the groups that differ.
+func (r *nodes) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
+	defer cancel()
+	list := &v1alpha1.TargetGroupList{}
+	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
+		return reconcile.Result{}, fmt.Errorf("listing TargetGroups: %w", err)
+	}
+	res, err := r.apply(ctx, list)
+	return reconcile.Result{RequeueAfter: res.RequeueAfter}, err
+}
+
+// Resync implements syncer.Source.
+func (r *nodes) Resync(ctx context.Context, hub *syncer.Snapshot) (bool, error) {
+	res, err := r.apply(ctx, &v1alpha1.TargetGroupList{Items: hub.Groups})
+	return !res.Changed, syncer.IgnorePermanent(err)
+}
+
+// apply writes the TargetGroups that differ from those in list.
+func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (syncer.Result, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := &v1.NodeList{}
+	if err := r.Tenant.List(ctx, all); err != nil {
+		return syncer.Result{}, fmt.Errorf("listing Nodes: %w", err)
+	}
+	targets, lasts := r.targets(all)
+	groups := map[int]*v1alpha1.TargetGroup{}
+	have := map[int][]v1alpha1.Target{}
+	for i := range list.Items {
+		g := &list.Items[i]
+		if index, ok := Index(g.Name); ok {
+			groups[index] = g
+			have[index] = g.Spec.Targets
+		}
+	}
+	// What was written and isn't in the cache yet counts.
+	var again time.Duration
+	for index := range indices(have, len(targets)) {
+		if last, wait := syncer.Pending(r.writer, GroupName(index), groups[index]); last != nil {
+			have[index], again = last.Spec.Targets, wait
+		}
+	}
+	held, annotations, until := r.held(have, groups[0], all)
+	set := syncer.Objects{RequeueAfter: syncer.Soonest(syncer.Soonest(again, lasts), until)}
+	targets = append(targets, held...)
+	r.kept = map[string]bool{}
+	for _, t := range held {
+		r.kept[t.UID] = true
+	}
+	way := r.wayFrom(groupsOf(list))
+	want := Place(have, targets, way)
+	r.Metrics.Targets.Set(float64(len(targets)))
+	for index, spec := range want {
+		says := map[string]string{}
+		if index == 0 {
+			maps.Copy(says, annotations)
+		}
+		if reason := way.Reason(); reason != "" {
+			says[v1alpha1.AnnotationCheckedByPort] = reason
+		}
+		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(GroupName(index), Labels(), says, spec), Current: groups[index]})
+	}
+	for index, g := range groups {
+		if _, wanted := want[index]; !wanted {
+			set.Dependencies = append(set.Dependencies, syncer.Change{Current: g})
+		}
+	}
+	return r.writer.Apply(ctx, set)
+}
+
+// indices are those of the groups that are there, and of all that a write may be on its way to.
+func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
+	out := map[int]struct{}{}
+	for index := range targets/2 + 1 { // more groups than that were never filled
+		out[index] = struct{}{}
+	}
+	for index := range have {
+		out[index] = struct{}{}
+	}
+	return out
+}
+
+// targets are those of all Nodes; again says when one has drained for long enough. r.mu is held.
+func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, again time.Duration) {
+	now := time.Now()
+	doomed := map[string]Doom{}
+	for i := range all.Items {
+		n := &all.Items[i]
+		t, why := Target(n)
+		if why != "" {
+			r.Log.Debug("node is no target", "node", n.Name, "why", why)
+			continue
+		}
+		if d := Doomed(n, r.doomed[t.UID], now); d != (Doom{}) {
+			doomed[t.UID] = d
+		}
+		targets = append(targets, t)
+	}
+	r.doomed = doomed
+	return Spare(targets, doomed, now)
+}
+
+// held are the targets that stay though their Nodes are missing; until, on the first group, says how long.
+func (r *nodes) held(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (held []v1alpha1.Target, annotations map[string]string, again time.Duration) {
+	m := Missing{Nodes: all.Items, Deleted: r.gone.Has, Now: time.Now()}
+	for _, index := range slices.Sorted(maps.Keys(have)) {
+		m.Have = append(m.Have, have[index]...)
+	}
+	if first != nil {
+		// What is no time holds nothing yet.
+		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationHeldUntil])
+	}
+	held, until := Held(m)
+	if len(held) == 0 {
+		return nil, nil, 0
+	}
+	text := until.UTC().Format(time.RFC3339)
+	if m.Until.IsZero() {
+		r.Log.Warn("targets held, for most nodes are missing and nobody was seen to delete them", "nodes", len(held), "until", text)
+		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
+			Note: fmt.Sprintf("%d nodes are missing and nobody was seen to delete them, more than half of all: they stay targets until %s, or until they are back. To give them up earlier, have the hub's operator write an earlier time to the annotation %s of TargetGroup %s",
+				len(held), text, v1alpha1.AnnotationHeldUntil, GroupName(0))})
+	}
+	return held, map[string]string{v1alpha1.AnnotationHeldUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
+}
+
+// sameTarget tells whether a Node's change changes nothing here: heartbeats.
+func sameTarget(a, b *v1.Node) bool {
+	x, whyX := Target(a)
+	y, whyY := Target(b)
+	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameDoom(a, b)
+}
+
+func isGroup(g *v1alpha1.TargetGroup) bool {
+	_, ok := Index(g.Name)
+	return ok
+}
+
+// Trim is a cache transform that drops the Node fields that this package does not read.
+func Trim(obj any) (any, error) {
+	n, ok := obj.(*v1.Node)
+	if !ok {
+		return obj, nil
+	}
+	n.ManagedFields = nil
+	n.Spec = v1.NodeSpec{Taints: n.Spec.Taints}
+	status := v1.NodeStatus{Addresses: n.Status.Addresses}
+	for _, c := range n.Status.Conditions {
+		if c.Type == v1.NodeReady {
+			status.Conditions = []v1.NodeCondition{{Type: c.Type, Status: c.Status}}
+		}
+	}
+	n.Status = status
+	return n, nil
+}

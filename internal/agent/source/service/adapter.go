@@ -1,0 +1,291 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/kube/throttle"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
+	"sigs.k8s.io/controller-runtime/pkg/source"
+)
+
+// adapter implements syncer.Adapter for Services.
+type adapter struct {
+	*syncer.Env
+	writer  *syncer.Writer
+	filter  Filter
+	trigger syncer.Trigger
+	// burst defers writes to Services while many LoadBalancers are being written.
+	burst       *throttle.Deferrer[syncer.Key]
+	patches     syncer.Expectations[syncer.Key, struct{}]
+	waiting     syncer.Timers // for an address
+	propagation *propagation
+	// emptied holds the keys of Services whose external address was observed being removed.
+	emptied sync.Map
+}
+
+// NewSource returns the source for the Services that match filter.
+func NewSource(env *syncer.Env, filter Filter) syncer.Source {
+	r := &adapter{Env: env, writer: syncer.NewWriter(env), filter: filter}
+	r.burst = throttle.NewDeferrer(func(syncer.Key) string { return env.Namespace }, r.trigger.Enqueue)
+	r.propagation = newPropagation(func(event string, took time.Duration) {
+		env.Metrics.Propagation.WithLabelValues(event).Observe(took.Seconds())
+	})
+	return syncer.NewLoop[*v1.Service, *clusterv1.LoadBalancer]("services", r.writer, r)
+}
+
+func (*adapter) HubName(key syncer.Key) string { return Name(key) }
+
+func (*adapter) Origin(o metav1.Object) (syncer.Key, bool) { return Origin(o) }
+
+func (*adapter) NewLists() (tenant, hub client.ObjectList) {
+	return &v1.ServiceList{}, &clusterv1.LoadBalancerList{}
+}
+
+func (r *adapter) Watches() []syncer.Watch {
+	return []syncer.Watch{
+		r.trigger.Watch(),
+		syncer.Index(syncer.Tenant, &discoveryv1.EndpointSlice{}, OwnerIndex, sliceOwner),
+		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, OwnerIndex, PodGroupOwner),
+		syncer.WatchKind(syncer.Tenant, r.servicesForSlice),
+		syncer.WatchWritten(r.writer, servicesForGroup),
+		syncer.WatchSource(source.Channel(r.Defaults.TargetTypeChanged(), handler.EnqueueRequestsFromMapFunc(r.allServices))),
+	}
+}
+
+func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
+	s := e.Object
+	_, ours := r.filter.Class(s)
+	switch {
+	case e.Gone():
+		r.emptied.Delete(Key(s))
+	case e.Type == syncer.Created && ours:
+		r.propagation.seen(Key(s), eventCreated, s.ResourceVersion)
+	case e.Type == syncer.Updated:
+		if ours && byUser(e.Old, s) {
+			r.propagation.seen(Key(s), eventChanged, s.ResourceVersion)
+		}
+		r.turned(e.Old, s)
+	}
+	return e.Type == syncer.Deleted
+}
+
+// Prepare waits for the cache to show the last patch, and for a terminating LoadBalancer to go.
+func (r *adapter) Prepare(_ context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (time.Duration, error) {
+	if _, wait, ok := r.patches.Pending(Key(s), s); ok {
+		return wait, nil
+	}
+	if Decide(r.filter, s, l) != Serve {
+		r.Forget(Key(s))
+		return 0, nil
+	}
+	if len(Shown(s, r.filter.Place(s))) == 0 {
+		r.waiting.Start(Key(s))
+	}
+	if l != nil && l.DeletionTimestamp != nil {
+		return syncer.DeletionPollInterval, nil
+	}
+	return 0, nil
+}
+
+func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action {
+	class, _ := r.filter.Class(s)
+	switch action := Decide(r.filter, s, l); {
+	case action == Ignore:
+		return syncer.Prune
+	case action == Release, ClassChanged(class, l) && MadeFrom(l, s):
+		return syncer.Release
+	}
+	return syncer.Sync
+}
+
+func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (syncer.Objects, syncer.ReportFunc, error) {
+	if l != nil && !MadeFrom(l, s) {
+		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
+			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameTaken, Refuses: true,
+				Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this Service: rename the Service, or ask the hub's operator", l.Name)}})
+		}, nil
+	}
+	want, err := r.want(ctx, s, l)
+	if err != nil {
+		return syncer.Objects{}, nil, err
+	}
+	set, err := r.objects(ctx, s, l, &want, snapshot)
+	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
+		p := res.Problem
+		switch {
+		case WishDropped(want, l) && (p == nil || p.Reason != syncer.ReasonHubUnreachable):
+			return 0, nil // the hub's status is about an address that is no longer requested
+		case p != nil:
+			if res.DependencyFailed {
+				// These describe the TargetGroup that was not written, and would hide the failure.
+				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool { return p.Reason == ReasonNoBackend || p.Reason == ReasonBackendMissing })
+			}
+			if p.Reason == ReasonNameTaken {
+				p.Message += ", which was not made from this Service: rename the Service, or delete that one"
+			}
+			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Refuses: true, Outside: p.Reason != clusterv1.ReasonInvalid})
+		case res.RequeueAfter == 0:
+			r.propagated(s, Judge(s, want.Problems, l))
+		}
+		return r.report(ctx, s, l, want.Problems)
+	}, err
+}
+
+func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) error {
+	at := r.filter.Place(s)
+	if l != nil && !MadeFrom(l, s) || Holds(s, at) || r.burst.Yields(Key(s)) {
+		return nil
+	}
+	return r.patch(ctx, s, "finalizer", holdPatch(s, at))
+}
+
+// clearsStatusLast reports whether the status must outlive the agent's annotation, because only
+// the status shows that the shared finalizer belongs to another controller.
+func (r *adapter) clearsStatusLast(s *v1.Service) bool {
+	if _, ours := r.filter.Class(s); ours && s.DeletionTimestamp == nil {
+		return false // a class change keeps the annotation
+	}
+	held := r.filter.Held(s)
+	return held == "" && Marked(s) || held == OwnFinalizer && Finalized(s)
+}
+
+func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
+	held := r.filter.Held(s)
+	remains := s.DeletionTimestamp == nil || slices.ContainsFunc(s.Finalizers, func(f string) bool { return f != held })
+	if !remains || r.clearsStatusLast(s) {
+		return nil
+	}
+	return r.empty(ctx, s, held)
+}
+
+func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
+	held := r.filter.Held(s)
+	if err := r.patch(ctx, s, "finalizer", unholdPatch(s, held)); err != nil || !r.clearsStatusLast(s) {
+		return err
+	}
+	return r.empty(ctx, s, held)
+}
+
+func (r *adapter) Forget(key syncer.Key) {
+	r.patches.Forget(key)
+	r.waiting.Stop(key)
+	r.propagation.forget(key)
+}
+
+func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
+	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: ReasonServicesMissing,
+		Note: fmt.Sprintf("Service %s, and perhaps others, are missing and nobody was seen to delete them: what they had is served on until %s. The Tenant's condition Ready in the hub names all. "+
+			"Create a Service again to keep what it had; create and delete it to give that up at once", key, until.UTC().Format(time.RFC3339))}
+}
+
+// want is what a Service wants of the hub, which has l.
+func (r *adapter) want(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (Wanted, error) {
+	asked, _ := r.filter.Class(s)
+	targetType, problems := TargetType(s, r.Defaults.TargetType(), l)
+	var want Wanted
+	switch {
+	case r.filter.Fronts(s):
+		want = Front(s, asked, l)
+	case targetType == v1alpha1.TargetTypePod:
+		list := &discoveryv1.EndpointSliceList{}
+		if err := r.Tenant.List(ctx, list, client.MatchingFields{OwnerIndex: Key(s).String()}); err != nil {
+			return want, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
+		}
+		want = WantPods(s, asked, l, list.Items)
+	default:
+		want = Want(s, asked, l)
+	}
+	want.Problems = append(want.Problems, problems...)
+	return want, nil
+}
+
+// propagated ends the measurement of what the user did, where the hub was told all of it and says what became of it.
+func (r *adapter) propagated(s *v1.Service, v Verdict) {
+	switch v.Status {
+	case metav1.ConditionTrue:
+		r.propagation.served(Key(s), s.ResourceVersion)
+	case metav1.ConditionFalse:
+		r.propagation.forget(Key(s))
+	}
+}
+
+// report writes the Service's status where it differs, and an event where the condition does. again
+// says when to look again at a Service that waits.
+func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, problems []Problem) (again time.Duration, err error) {
+	key, at := Key(s), r.filter.Place(s)
+	shown := Shown(s, at)
+	ingress := shown
+	if l != nil || len(problems) > 0 {
+		ingress = Ingress(s, at, problems, l)
+	}
+	v := Judge(s, problems, l)
+	if v == (Verdict{}) && len(ingress) == 0 {
+		if waits := r.waiting.Start(key); waits < syncer.ReportDelay {
+			again = syncer.ReportDelay - waits
+		} else {
+			v = Waits(l)
+		}
+	}
+	condition, said := nextCondition(s, v)
+	if !said && equality.Semantic.DeepEqual(ingress, shown) || r.burst.Yields(key) {
+		return again, nil
+	}
+	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, condition)); err != nil {
+		return again, err
+	}
+	if len(ingress) > 0 {
+		if waited, ok := r.waiting.Stop(key); ok {
+			r.Metrics.Publish.Observe(waited.Seconds())
+			r.Log.Info("published", "service", key, "address", ingress[0].IP+ingress[0].Hostname)
+		}
+	}
+	if said && !v.Quiet {
+		r.emit(s, v)
+		if !v.Good() {
+			r.Log.Info("not served as it stands", "service", key, "reason", v.Reason, "message", v.Message)
+		}
+	}
+	return again, nil
+}
+
+// nextCondition is the condition that says v, nil if it says so already.
+func nextCondition(s *v1.Service, v Verdict) (*metav1.Condition, bool) {
+	if v == (Verdict{}) {
+		return nil, false
+	}
+	next := metav1.Condition{Type: ConditionProgrammed, Status: v.Status, Reason: v.Reason, Message: v.Message, LastTransitionTime: metav1.Now()}
+	if old := meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed); old != nil {
+		if old.Status == next.Status && old.Reason == next.Reason && old.Message == next.Message {
+			return nil, false
+		}
+		if old.Status == next.Status {
+			next.LastTransitionTime = old.LastTransitionTime
+		}
+	}
+	return &next, true
+}
+
+// emit queues the event that tells a verdict.
+func (r *adapter) emit(s *v1.Service, v Verdict) {
+	h := syncer.Event{
+		About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
+		Warning: !v.Good(), Reason: v.Reason, Note: v.Message,
+	}
+	if v.Reason == clusterv1.ReasonProgrammed && v.Message == "" {
+		h.Note = "Served"
+	}
+	r.Emit(h)
+}

@@ -1,0 +1,259 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/node"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// OwnerIndex indexes EndpointSlices and Pod TargetGroups by their Service's namespace/name.
+const OwnerIndex = "service"
+
+func sliceOwner(o metav1.Object) (types.NamespacedName, bool) {
+	name := o.GetLabels()[discoveryv1.LabelServiceName]
+	return types.NamespacedName{Namespace: o.GetNamespace(), Name: name}, name != ""
+}
+
+func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*discoveryv1.EndpointSlice]) []syncer.Key {
+	return slices.DeleteFunc(e.Owners(sliceOwner), func(key syncer.Key) bool {
+		s, tenantType := &v1.Service{}, r.Defaults.TargetType()
+		if r.Tenant.Get(ctx, key, s) != nil {
+			return true
+		}
+		// Skip a Service that uses node ports regardless of its existing LoadBalancer.
+		t, problems := TargetType(s, tenantType, nil)
+		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0
+	})
+}
+
+// servicesForGroup ignores status updates, except for Pod TargetGroups.
+func servicesForGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
+	keys := e.Owners(PodGroupOwner)
+	if old, g := e.Old, e.Object; old == nil || old.Generation != g.Generation || !maps.Equal(old.Annotations, g.Annotations) || !maps.Equal(old.Labels, g.Labels) {
+		keys = append(keys, e.Owners(Origin)...)
+	}
+	return keys
+}
+
+func (r *adapter) allServices(ctx context.Context, _ client.Object) (requests []reconcile.Request) {
+	list := &v1.ServiceList{}
+	if err := r.Tenant.List(ctx, list); err != nil && ctx.Err() == nil {
+		r.Log.Warn("failed to list Services after the Tenant's target type changed", "err", err)
+	}
+	for i := range list.Items {
+		requests = append(requests, reconcile.Request{NamespacedName: Key(&list.Items[i])})
+	}
+	return requests
+}
+
+// groups returns the TargetGroup that has the LoadBalancer's name, if any, and the Service's Pod
+// TargetGroups, sorted by name. It reads the cache if snapshot is nil.
+func (r *adapter) groups(ctx context.Context, key syncer.Key, snapshot *syncer.Snapshot) (backend *v1alpha1.TargetGroup, pods []v1alpha1.TargetGroup, err error) {
+	if snapshot != nil {
+		return snapshot.ByName[Name(key)], snapshot.ByOrigin[OriginOf(key)], nil
+	}
+	list := &v1alpha1.TargetGroupList{}
+	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingFields{OwnerIndex: key.String()}); err != nil {
+		return nil, nil, fmt.Errorf("listing TargetGroups of Service %s: %w", key, err)
+	}
+	slices.SortFunc(list.Items, func(a, b v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
+	backend, err = syncer.Get[*v1alpha1.TargetGroup](ctx, r.Hub, r.HubKey(Name(key)))
+	return backend, list.Items, err
+}
+
+func ownsGroup(key syncer.Key, g *v1alpha1.TargetGroup) bool {
+	return g != nil && g.Annotations[v1alpha1.AnnotationOrigin] == OriginOf(key)
+}
+
+// Dependencies may miss a Pod TargetGroup that is not cached yet. Its arrival enqueues the Service.
+func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []client.Object, err error) {
+	backend, pods, err := r.groups(ctx, key, nil)
+	if err != nil {
+		return nil, err
+	}
+	if last, _ := syncer.Pending(r.writer, Name(key), backend); backend == nil && last != nil {
+		backend, err = syncer.Get[*v1alpha1.TargetGroup](ctx, r.HubLive, r.HubKey(Name(key)))
+	}
+	if ownsGroup(key, backend) {
+		objects = append(objects, backend)
+	}
+	for i := range pods {
+		objects = append(objects, &pods[i])
+	}
+	return objects, err
+}
+
+// objects returns the hub objects of a Service, and adds problems with its targets to want.
+func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Wanted, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
+	key, podSet := Key(s), PodSet(&want.Spec)
+	backend, pods, err := r.groups(ctx, key, snapshot)
+	if err != nil {
+		return set, err
+	}
+	var accepted bool
+	var podWait time.Duration
+	have := inPodSet(pods, podSet)
+	switch {
+	case want.Fronts:
+		set = r.backendGroup(s, l, backend, want)
+	case podSet != "":
+		accepted = podsAccepted(pods, want)
+		set.Dependencies, podWait = r.podGroups(key, want, have)
+	}
+	set.Primary = r.loadBalancer(key, *want, l)
+	if snapshot != nil {
+		if want.Fronts {
+			set.Fallback = set.Primary // restore the address even if the group is rejected
+		}
+		return set, nil
+	}
+	if podSet != "" {
+		// A live LoadBalancer switches only to targets that the hub has already sent to watchers, and
+		// leaves node ports only for accepted ones. Other changes, such as source ranges, do not wait.
+		set.Fallback = set.Primary
+		if l != nil && PodSet(&l.Spec) != podSet {
+			kept := *want
+			kept.KeepTargets(l)
+			set.Fallback = r.loadBalancer(key, kept, l)
+			if len(have) == 0 || podWait > 0 || !accepted && PodSet(&l.Spec) == "" {
+				set.Primary = set.Fallback
+			}
+		}
+		// Changes are batched until the cache shows the previous write.
+		if podWait > 0 {
+			set.Dependencies, set.RequeueAfter = nil, podWait
+			return set, nil
+		}
+	}
+	// The previous Pod targets stay until every live proxy has switched.
+	for i := range pods {
+		if pods[i].Labels[v1alpha1.LabelPods] != podSet && l != nil && PodSet(&l.Spec) == podSet && Programmed(l) {
+			set.Obsolete = append(set.Obsolete, &pods[i])
+		}
+	}
+	if !want.Fronts && ownsGroup(key, backend) {
+		set.Obsolete = append(set.Obsolete, backend)
+	}
+	return set, nil
+}
+
+func (r *adapter) loadBalancer(key syncer.Key, want Wanted, l *clusterv1.LoadBalancer) *syncer.Change {
+	name := Name(key)
+	last, _ := syncer.Pending(r.writer, name, l)
+	return &syncer.Change{
+		Desired: want.LoadBalancer(name, l, r.Defaults.Class()), Current: l,
+		Serial:      ClassChanged(want.Spec.ClassName, last),
+		BeforeWrite: func() { r.burst.Urgent(key) },
+		AfterWrite:  func() { r.propagation.wrote(key) },
+	}
+}
+
+// turned notes whether the address of a Service was seen to be taken, as against a Service that is another, or an older one, by now.
+func (r *adapter) turned(before, after *v1.Service) {
+	switch {
+	case len(after.Status.LoadBalancer.Ingress) > 0 || before.UID != after.UID:
+		r.emptied.Delete(Key(after))
+	case len(before.Status.LoadBalancer.Ingress) > 0 && !syncer.Older(after.ResourceVersion, before.ResourceVersion):
+		r.emptied.Store(Key(after), true)
+	}
+}
+
+// backendGroup returns the TargetGroup with the addresses of the Service's other load balancer.
+func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, want *Wanted) (set syncer.Objects) {
+	key := Key(s)
+	e := Emptied{Backend: Backend(s, l), Now: time.Now()}
+	_, e.Seen = r.emptied.Load(key)
+	if ownsGroup(key, g) {
+		e.Have, e.HeldUntil = g.Spec.Targets, g.Annotations[v1alpha1.AnnotationHeldUntil]
+	}
+	if last, _ := syncer.Pending(r.writer, Name(key), g); last != nil {
+		e.Have = last.Spec.Targets
+	}
+	targets, until := Hold(e)
+	if p := BackendProblem(e.Backend, targets, until); p != nil {
+		want.Problems = append(want.Problems, *p)
+	}
+	annotations := map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(s.UID)}
+	if !until.IsZero() {
+		annotations[v1alpha1.AnnotationHeldUntil] = until.UTC().Format(time.RFC3339)
+		set.RequeueAfter = min(time.Until(until), syncer.RetentionPollInterval)
+	}
+	set.Dependencies = []syncer.Change{{Desired: syncer.TargetGroup(Name(key), BackendLabels(s), annotations, BackendSpec(targets)), Current: g}}
+	return set
+}
+
+// inPodSet returns the groups of one set by index.
+func inPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
+	out := map[int]*v1alpha1.TargetGroup{}
+	for i := range groups {
+		g := &groups[i]
+		if index, err := strconv.Atoi(strings.TrimPrefix(g.Name, set+"-")); err == nil && g.Labels[v1alpha1.LabelPods] == set {
+			out[index] = g
+		}
+	}
+	return out
+}
+
+// podsAccepted reports whether the hub has accepted the desired Pod set, and adds rejections to want.
+func podsAccepted(groups []v1alpha1.TargetGroup, want *Wanted) bool {
+	set, accepted := PodSet(&want.Spec), true
+	for _, g := range groups {
+		if g.Labels[v1alpha1.LabelPods] != set {
+			continue
+		}
+		c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted)
+		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
+		if c != nil && c.Status == metav1.ConditionFalse {
+			want.Problems = append(want.Problems, Problem{Reason: c.Reason,
+				Message: "The hub rejects some of the Service's Pods as targets: " + c.Message})
+		}
+	}
+	return accepted
+}
+
+// podGroups returns the desired Pod TargetGroups, and how long to wait for the cache to show
+// earlier writes. A Pod stays in its group, so a change to one Pod costs one write.
+func (r *adapter) podGroups(key syncer.Key, want *Wanted, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
+	set := PodSet(&want.Spec)
+	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
+	placed := map[int][]v1alpha1.Target{}
+	for index, g := range have {
+		placed[index] = g.Spec.Targets
+	}
+	specs := node.Place(placed, want.Pods, node.ByPort)
+	for _, index := range slices.Sorted(maps.Keys(specs)) {
+		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key)}, specs[index])
+		changes = append(changes, syncer.Change{Desired: g, Current: have[index], Frequent: len(have) > 0})
+	}
+	for index, g := range have {
+		if _, needed := specs[index]; !needed {
+			changes = append(changes, syncer.Change{Current: g, Frequent: true})
+		}
+		_, pending := syncer.Pending(r.writer, g.Name, g)
+		wait = max(wait, pending)
+	}
+	// A group that was just created has the lowest free index.
+	free := 0
+	for have[free] != nil {
+		free++
+	}
+	_, pending := syncer.Pending(r.writer, name(free), have[free])
+	return changes, max(wait, pending)
+}

@@ -1,0 +1,159 @@
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+)
+
+var key = types.NamespacedName{Namespace: "default", Name: "web"}
+
+func at(version string) *v1.Service {
+	return &v1.Service{ObjectMeta: metav1.ObjectMeta{ResourceVersion: version}}
+}
+
+func newAdapter(t *testing.T) (*adapter, client.WithWatch) {
+	t.Helper()
+	scheme := runtime.NewScheme()
+	if err := v1alpha1.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+	env := &syncer.Env{Namespace: "t", Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t")}
+	return &adapter{Env: env, writer: syncer.NewWriter(env)}, fake.NewClientBuilder().WithScheme(scheme).Build()
+}
+
+func (r *adapter) applyBackend(ctx context.Context, s *v1.Service, g *v1alpha1.TargetGroup) (changed bool, err error) {
+	res, err := r.writer.Apply(ctx, r.backendGroup(s, nil, g, &Wanted{}))
+	return res.Changed, err
+}
+
+// However long the hub is away: an address that was seen to be taken is no target when it is back.
+func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away := errors.New("away")
+		var wrote []v1alpha1.TargetGroup
+		b, hub := newAdapter(t)
+		b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
+			Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
+				text, err := json.Marshal(o)
+				if err != nil || away != nil {
+					return errors.Join(err, away)
+				}
+				g := v1alpha1.TargetGroup{}
+				wrote = append(wrote, g)
+				return json.Unmarshal(text, &wrote[len(wrote)-1])
+			},
+		})
+		empties := func(key types.NamespacedName) (before, after *v1.Service) {
+			before, after = at("1"), at("2")
+			for _, s := range []*v1.Service{before, after} {
+				s.Namespace, s.Name, s.UID = key.Namespace, key.Name, types.UID(key.Name)
+			}
+			before.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "10.9.0.1"}}
+			b.turned(before, after)
+			return before, after
+		}
+		before, after := empties(key)
+		has := &v1alpha1.TargetGroup{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: Name(key), Labels: BackendLabels(after), Annotations: map[string]string{
+				v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(after.UID)}},
+			Spec: BackendSpec(Backend(before, nil)),
+		}
+		if _, err := b.applyBackend(t.Context(), after, has); !errors.Is(err, away) {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour) // of the bubble's clock
+		empties(types.NamespacedName{Namespace: "default", Name: "another"})
+		away = nil
+		if _, err := b.applyBackend(t.Context(), after, has); err != nil || len(wrote) != 1 || len(wrote[0].Spec.Targets) > 0 || wrote[0].Annotations[v1alpha1.AnnotationHeldUntil] != "" {
+			t.Fatalf("%v, wrote %+v", err, wrote)
+		}
+		has.Spec = wrote[0].Spec
+		if did, err := b.applyBackend(t.Context(), after, has); err != nil || did {
+			t.Errorf("%v, wrote: %t", err, did)
+		}
+	})
+}
+
+// An address that comes and goes while the cache still shows the group without one: what was seen to be taken isn't forgotten by that.
+func TestAnAddressThatIsTakenAgainIsNotHeld(t *testing.T) {
+	b, hub := newAdapter(t)
+	var wrote []v1alpha1.TargetGroup
+	b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
+		Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
+			text, err := json.Marshal(o)
+			if err != nil {
+				return err
+			}
+			g := v1alpha1.TargetGroup{}
+			err = json.Unmarshal(text, &g)
+			wrote = append(wrote, g)
+			return err
+		},
+	})
+	bare, full := shown("2", ""), shown("1", "10.9.0.1")
+	has := &v1alpha1.TargetGroup{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: Name(key), Labels: BackendLabels(bare), Annotations: map[string]string{
+			v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(bare.UID)}},
+		Spec: BackendSpec(nil),
+	}
+	b.turned(full, bare)
+	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || did {
+		t.Fatalf("%v, wrote: %t", err, did)
+	}
+	// What was written in between comes to the cache only now.
+	has.Spec = BackendSpec(Backend(full, nil))
+	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || !did || len(wrote[0].Spec.Targets) > 0 {
+		t.Errorf("%v, wrote %+v", err, wrote)
+	}
+}
+
+// That an address was seen to be taken is forgotten with it back, and with its Service.
+func TestWhatWasSeenToBeTakenIsForgotten(t *testing.T) {
+	another := shown("3", "")
+	another.UID = "another"
+	r := &adapter{}
+	noted := func() bool { _, ok := r.emptied.Load(key); return ok }
+	for name, then := range map[string]func(){
+		"the address is back":         func() { r.turned(shown("2", ""), shown("3", "10.9.0.1")) },
+		"another Service of the name": func() { r.turned(shown("2", ""), another) },
+		"it is deleted": func() {
+			r.Observe(syncer.WatchEvent[*v1.Service]{Object: shown("2", ""), Type: syncer.Deleted})
+		},
+		"it is gone, and nobody saw it happen": func() {
+			r.Observe(syncer.WatchEvent[*v1.Service]{Object: shown("2", ""), Type: syncer.Missing})
+		},
+	} {
+		r.turned(shown("1", "10.9.0.1"), shown("2", ""))
+		if !noted() {
+			t.Fatal("what is taken isn't noted")
+		}
+		if then(); noted() {
+			t.Errorf("%s: it is remembered", name)
+		}
+	}
+}
+
+// shown is the Service at a version, with the address that its status shows; empty: none.
+func shown(version, address string) *v1.Service {
+	s := at(version)
+	s.Namespace, s.Name, s.UID = key.Namespace, key.Name, "u"
+	if address != "" {
+		s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: address}}
+	}
+	return s
+}

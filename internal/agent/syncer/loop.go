@@ -1,0 +1,332 @@
+package syncer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/util/workqueue"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+const (
+	// workers is high because a worker spends nearly all its time waiting for an API server.
+	workers       = 64
+	resyncWorkers = 16
+	// hubTimeout leaves part of ReconcileTimeout to report that the hub does not respond.
+	hubTimeout = 7 * time.Second
+)
+
+// Action is what a Loop does with a tenant object.
+type Action int
+
+// The actions of a Loop.
+const (
+	Skip    Action = iota // do nothing
+	Sync                  // apply the hub objects and report the result
+	Release               // delete the primary object, then its dependencies, then the finalizer
+	Detach                // remove the finalizer and keep the hub objects
+	Prune                 // delete leftover dependencies
+)
+
+// ReportFunc writes a result to the tenant object's status, and returns a requeue delay or 0.
+type ReportFunc func(context.Context, Result) (time.Duration, error)
+
+// Adapter maps a tenant object of type T to a set of hub objects. The primary one has type H, and
+// the others are not deleted with the tenant object until it is gone. In all methods, current is
+// the hub object with the primary's name. It may be nil or have another origin.
+type Adapter[T, H Object] interface {
+	// HubName returns the name of the primary object. Origin is its inverse.
+	HubName(Key) string
+	Origin(metav1.Object) (Key, bool)
+	// NewLists returns empty lists of T and H.
+	NewLists() (tenant, hub client.ObjectList)
+	// Watches returns the inputs other than T and H.
+	Watches() []Watch
+	// Observe sees each event before it is enqueued, and reports whether it is a deliberate deletion.
+	Observe(WatchEvent[T]) (deleted bool)
+
+	// Prepare runs first in each reconcile. A nonzero delay postpones the rest.
+	Prepare(ctx context.Context, obj T, current H) (time.Duration, error)
+	// Decide must not have side effects.
+	Decide(obj T, current H) Action
+	// Desired returns the hub objects. During a resync, snapshot is set and replaces the hub cache.
+	Desired(ctx context.Context, obj T, current H, snapshot *Snapshot) (Objects, ReportFunc, error)
+	// Dependencies returns the existing hub objects other than the primary one.
+	Dependencies(context.Context, Key) ([]client.Object, error)
+
+	// AddFinalizer runs in parallel with the writes to the hub.
+	AddFinalizer(ctx context.Context, obj T, current H) error
+	// ClearStatus runs in parallel with the deletion of the primary object.
+	ClearStatus(context.Context, T) error
+	RemoveFinalizer(context.Context, T) error
+	// Forget drops the state kept for an object that no longer exists.
+	Forget(Key)
+	// RetentionEvent returns the event that announces the first retained orphan.
+	RetentionEvent(key Key, until time.Time) Event
+}
+
+// Loop is the Source for an Adapter.
+type Loop[T, H Object] struct {
+	name    string
+	env     *Env
+	writer  *Writer
+	adapter Adapter[T, H]
+
+	deleted        Deletions[Key]
+	failing        Timers // since a hub write first failed
+	rejected       Timers // since a reachable hub first rejected it
+	retentionEvent sync.Once
+}
+
+// NewLoop returns a Loop whose controller has the given name.
+func NewLoop[T, H Object](name string, w *Writer, adapter Adapter[T, H]) *Loop[T, H] {
+	return &Loop[T, H]{name: name, env: w.env, writer: w, adapter: adapter}
+}
+
+// Controllers implements Source.
+func (l *Loop[T, H]) Controllers() []Controller {
+	watches := []Watch{
+		WatchKind(Tenant, func(_ context.Context, e WatchEvent[T]) []Key {
+			key := client.ObjectKeyFromObject(e.Object)
+			if l.adapter.Observe(e) {
+				l.deleted.Add(key)
+			} else if e.Type == Created {
+				l.deleted.Forget(key)
+			}
+			return []Key{key}
+		}),
+		WatchWritten(l.writer, func(e WatchEvent[H]) []Key { return e.Owners(l.adapter.Origin) }),
+	}
+	return []Controller{{Name: l.name, Reconciler: l, Workers: workers, Watches: append(watches, l.adapter.Watches()...)}}
+}
+
+// Reconcile syncs one tenant object, which may no longer exist.
+func (l *Loop[T, H]) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, ReconcileTimeout)
+	defer cancel()
+	wait, err := l.reconcile(ctx, req.NamespacedName)
+	return reconcile.Result{RequeueAfter: wait}, err
+}
+
+func (l *Loop[T, H]) reconcile(ctx context.Context, key Key) (time.Duration, error) {
+	current, err := l.primary(ctx, l.env.Hub, key)
+	if err != nil {
+		return 0, err
+	}
+	obj, err := Get[T](ctx, l.env.Tenant, key)
+	if err != nil {
+		return 0, err
+	}
+	if !exists(obj) {
+		l.resetFailures(key)
+		l.adapter.Forget(key)
+		if !exists(current) {
+			return 0, l.collectDependencies(ctx, key)
+		}
+		return l.collectOrphan(ctx, key, current)
+	}
+	l.deleted.Forget(key)
+	if wait, err := l.adapter.Prepare(ctx, obj, current); wait > 0 || err != nil {
+		return wait, err
+	}
+	action := l.adapter.Decide(obj, current)
+	if action != Sync {
+		l.resetFailures(key)
+	}
+	switch action {
+	case Sync:
+		return l.sync(ctx, key, obj, current)
+	case Release:
+		return l.release(ctx, key, obj, current)
+	case Detach:
+		return 0, l.adapter.RemoveFinalizer(ctx, obj)
+	case Prune:
+		return 0, l.deleteDependencies(ctx, key)
+	}
+	return 0, nil
+}
+
+func (l *Loop[T, H]) primary(ctx context.Context, from client.Reader, key Key) (H, error) {
+	return Get[H](ctx, from, l.env.HubKey(l.adapter.HubName(key)))
+}
+
+// owns reports whether current exists and was created for key.
+func (l *Loop[T, H]) owns(key Key, current H) bool {
+	if !exists(current) {
+		return false
+	}
+	origin, ok := l.adapter.Origin(current)
+	return ok && origin == key
+}
+
+func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.Duration, error) {
+	set, report, err := l.adapter.Desired(ctx, obj, current, nil)
+	if err != nil {
+		return 0, err
+	}
+	// An object that is deleted before it has the finalizer leaves an orphan, which is collected.
+	var finalizerErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { finalizerErr = l.adapter.AddFinalizer(ctx, obj, current) })
+	hubCtx, cancel := context.WithTimeout(ctx, hubTimeout)
+	defer cancel()
+	res, err := l.writer.Apply(hubCtx, set)
+	if err == nil && set.Primary != nil && exists(set.Primary.Desired) && retainedUntil(current) != "" {
+		err = l.writer.setRetention(hubCtx, current, nil)
+	}
+	wg.Wait()
+	if err == nil {
+		l.resetFailures(key)
+	} else {
+		problem, retry, visible := hubProblem(err, l.recordFailure(key, err))
+		if !visible {
+			return 0, errors.Join(finalizerErr, err)
+		}
+		res.Problem, res.RequeueAfter = &problem, retry
+		if retry > 0 {
+			err = nil // retry at that interval instead of with backoff
+		}
+	}
+	if finalizerErr != nil {
+		return 0, finalizerErr
+	}
+	wait, reportErr := report(ctx, res)
+	return Soonest(res.RequeueAfter, wait), errors.Join(err, reportErr)
+}
+
+// recordFailure returns how long writes have been failing. For a rejection, a preceding outage
+// does not count.
+func (l *Loop[T, H]) recordFailure(key Key, err error) time.Duration {
+	failing := l.failing.Start(key)
+	if !unreachable(err) {
+		return l.rejected.Start(key)
+	}
+	l.rejected.Stop(key)
+	return failing
+}
+
+func (l *Loop[T, H]) resetFailures(key Key) {
+	l.failing.Stop(key)
+	l.rejected.Stop(key)
+}
+
+func (l *Loop[T, H]) release(ctx context.Context, key Key, obj T, current H) (time.Duration, error) {
+	cleared := make(chan error, 1)
+	go func() { cleared <- l.adapter.ClearStatus(ctx, obj) }()
+	if l.owns(key, current) {
+		err := l.writer.delete(ctx, current)
+		return DeletionPollInterval, errors.Join(<-cleared, err)
+	}
+	if err := <-cleared; err != nil {
+		return 0, err
+	}
+	// The cache may not show an object that was just created.
+	current, err := l.primary(ctx, l.env.HubLive, key)
+	if err != nil {
+		return 0, err
+	}
+	if l.owns(key, current) {
+		return DeletionPollInterval, l.writer.delete(ctx, current)
+	}
+	if err := l.deleteDependencies(ctx, key); err != nil {
+		return 0, err
+	}
+	if err := l.adapter.RemoveFinalizer(ctx, obj); err != nil {
+		return 0, err
+	}
+	l.env.Log.Info("released", "source", l.name, "key", key)
+	return 0, nil
+}
+
+func (l *Loop[T, H]) deleteDependencies(ctx context.Context, key Key) error {
+	objects, err := l.adapter.Dependencies(ctx, key)
+	if err != nil {
+		return err
+	}
+	return l.writer.delete(ctx, objects...)
+}
+
+// collectOrphan deletes a primary object whose tenant object is gone: at once if the deletion was
+// observed, and otherwise after the retention period.
+func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (time.Duration, error) {
+	if current.GetDeletionTimestamp() != nil || !l.owns(key, current) {
+		return 0, nil
+	}
+	obj, err := Get[T](ctx, l.env.TenantLive, key)
+	if err != nil {
+		return 0, err
+	}
+	// Listed is true because a controller starts only after its caches have synced.
+	keep, until := Orphan(Evidence{Made: true, Listed: true, Absent: !exists(obj), Deleted: l.deleted.Has(key), HeldUntil: retainedUntil(current), Now: time.Now()})
+	log := l.env.Log.With("source", l.name, "key", key, "name", current.GetName())
+	switch {
+	case keep == "":
+		log.Info("deleting orphaned hub object")
+		return 0, l.writer.delete(ctx, current)
+	case until.IsZero():
+		log.Debug("keeping hub object", "reason", keep)
+		return 0, nil
+	}
+	if _, err := time.Parse(time.RFC3339, retainedUntil(current)); err != nil {
+		deadline := until.UTC().Format(time.RFC3339)
+		if err := l.writer.setRetention(ctx, current, &deadline); err != nil {
+			return 0, err
+		}
+		log.Warn("retaining orphaned hub object because no deletion was observed", "until", deadline)
+		l.retentionEvent.Do(func() { l.env.Emit(l.adapter.RetentionEvent(key, until)) })
+	}
+	return min(time.Until(until), RetentionPollInterval), nil
+}
+
+// collectDependencies deletes the remaining hub objects once the API servers confirm that both
+// the tenant object and the primary object are gone.
+func (l *Loop[T, H]) collectDependencies(ctx context.Context, key Key) error {
+	objects, err := l.adapter.Dependencies(ctx, key)
+	if err != nil || len(objects) == 0 {
+		return err
+	}
+	if obj, err := Get[T](ctx, l.env.TenantLive, key); err != nil || exists(obj) {
+		return err
+	}
+	if current, err := l.primary(ctx, l.env.HubLive, key); err != nil || exists(current) {
+		return err
+	}
+	return l.writer.delete(ctx, objects...)
+}
+
+// Resync implements Source. It skips hub objects that are terminating or have another origin.
+func (l *Loop[T, H]) Resync(ctx context.Context, snapshot *Snapshot) (bool, error) {
+	tenantList, hubList := l.adapter.NewLists()
+	primaries, err := List[H](ctx, l.env.HubLive, hubList, client.InNamespace(l.env.Namespace))
+	if err != nil {
+		return false, err
+	}
+	objects, err := List[T](ctx, l.env.Tenant, tenantList)
+	if err != nil {
+		return false, err
+	}
+	keys := slices.Collect(maps.Keys(objects))
+	changed, errs := make([]bool, len(keys)), make([]error, len(keys))
+	workqueue.ParallelizeUntil(ctx, resyncWorkers, len(keys), func(i int) {
+		obj, current := objects[keys[i]], primaries[l.env.HubKey(l.adapter.HubName(keys[i]))]
+		if l.adapter.Decide(obj, current) != Sync || exists(current) && (current.GetDeletionTimestamp() != nil || !l.owns(keys[i], current)) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, ReconcileTimeout)
+		defer cancel()
+		var res Result
+		set, _, err := l.adapter.Desired(ctx, obj, current, snapshot)
+		if err == nil {
+			res, err = l.writer.Apply(ctx, set)
+		}
+		changed[i], errs[i] = res.Changed, IgnorePermanent(err)
+	})
+	return !slices.Contains(changed, true), cmp.Or(append(errs, ctx.Err())...)
+}

@@ -1,0 +1,152 @@
+// Package syncer copies objects from a tenant cluster to the hub.
+//
+// The agent runs a list of Sources. Most are a Loop around an Adapter: the adapter computes the
+// hub objects for one tenant object, and the loop applies, retains and deletes them. All sources
+// write to the hub through a Writer.
+package syncer
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+)
+
+const (
+	// FieldManager is the field manager of the agent's writes.
+	FieldManager = "fairlead-agent"
+	// ReconcileTimeout limits one reconcile.
+	ReconcileTimeout = 10 * time.Second
+	// ReportDelay is how long a transient problem must last before the user sees it.
+	ReportDelay = 15 * time.Second
+	// DeletionPollInterval is the requeue delay while a hub object is terminating.
+	DeletionPollInterval = 5 * time.Second
+	// RetentionPollInterval is the longest requeue delay while an orphan is retained.
+	RetentionPollInterval = 10 * time.Minute
+)
+
+// Key identifies a tenant object.
+type Key = types.NamespacedName
+
+// Object is a pointer to an API type. Nil stands for an object that does not exist.
+type Object interface {
+	comparable
+	client.Object
+}
+
+// Source syncs one kind of tenant object to the hub.
+type Source interface {
+	// Controllers returns the controllers to run.
+	Controllers() []Controller
+	// Resync writes the objects that are missing or outdated after a hub restore. It reports
+	// whether the snapshot was already complete, apart from permanently rejected objects.
+	Resync(ctx context.Context, hub *Snapshot) (done bool, err error)
+}
+
+// Env holds the dependencies that all sources share.
+type Env struct {
+	// Tenant and Hub read from caches. Callers must not modify the returned objects.
+	Tenant, Hub client.Client
+	// TenantLive and HubLive read from the API servers.
+	TenantLive, HubLive client.Reader
+	// Namespace is the tenant's namespace in the hub.
+	Namespace string
+	// ClusterUID and HubUID identify the clusters. HubUID is empty if the agent may not read it.
+	ClusterUID, HubUID string
+	Defaults           Defaults
+	// Emit records an event in the tenant cluster without blocking.
+	Emit    func(Event)
+	Log     *slog.Logger
+	Metrics *Metrics
+}
+
+// HubKey returns the key of an object in the tenant's hub namespace.
+func (e *Env) HubKey(name string) Key { return Key{Namespace: e.Namespace, Name: name} }
+
+// Defaults provides the hub's settings for this tenant. Values are empty until they are cached.
+type Defaults interface {
+	Class() string
+	Proxied(class string) (yes, known bool)
+	TargetType() v1alpha1.TargetType
+	// TargetTypeChanged supports a single receiver.
+	TargetTypeChanged() <-chan event.GenericEvent
+}
+
+// Event describes a Kubernetes event.
+type Event struct {
+	// About is the subject. The zero value stands for the whole cluster.
+	About v1.ObjectReference
+	// Name deduplicates the event across agents and restarts. If empty, a unique name is used.
+	Name         string
+	Warning      bool
+	Reason, Note string
+}
+
+// Snapshot holds the hub's TargetGroups as read from the API server, bypassing the cache.
+type Snapshot struct {
+	Groups []v1alpha1.TargetGroup
+	ByName map[string]*v1alpha1.TargetGroup
+	// ByOrigin is keyed by the origin annotation.
+	ByOrigin map[string][]v1alpha1.TargetGroup
+}
+
+// NewSnapshot indexes groups.
+func NewSnapshot(groups []v1alpha1.TargetGroup) *Snapshot {
+	s := &Snapshot{Groups: groups, ByName: map[string]*v1alpha1.TargetGroup{}, ByOrigin: map[string][]v1alpha1.TargetGroup{}}
+	for i, g := range groups {
+		origin := g.Annotations[v1alpha1.AnnotationOrigin]
+		s.ByName[g.Name], s.ByOrigin[origin] = &groups[i], append(s.ByOrigin[origin], g)
+	}
+	return s
+}
+
+// List returns the objects of one kind by key.
+func List[T Object](ctx context.Context, from client.Reader, list client.ObjectList, opts ...client.ListOption) (map[Key]T, error) {
+	if err := from.List(ctx, list, opts...); err != nil {
+		return nil, fmt.Errorf("listing %s objects: %w", kindOf(newObject[T]()), err)
+	}
+	all := map[Key]T{}
+	return all, meta.EachListItem(list, func(item runtime.Object) error {
+		obj := item.(T)
+		all[client.ObjectKeyFromObject(obj)] = obj
+		return nil
+	})
+}
+
+// Get returns an object, or nil if it does not exist.
+func Get[T Object](ctx context.Context, from client.Reader, key Key) (T, error) {
+	var none T
+	obj := newObject[T]()
+	switch err := from.Get(ctx, key, obj); {
+	case apierrors.IsNotFound(err):
+		return none, nil
+	case err != nil:
+		return none, fmt.Errorf("reading %s %s: %w", kindOf(obj), key, err)
+	}
+	return obj, nil
+}
+
+// Soonest returns the shorter of two requeue delays, where 0 means no requeue.
+func Soonest(a, b time.Duration) time.Duration {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+func newObject[T Object]() T { return reflect.New(reflect.TypeFor[T]().Elem()).Interface().(T) }
+
+func kindOf(obj client.Object) string { return reflect.TypeOf(obj).Elem().Name() }
+
+// exists reports whether obj is neither a nil interface nor a nil pointer.
+func exists(obj client.Object) bool { return obj != nil && !reflect.ValueOf(obj).IsNil() }

@@ -1,0 +1,114 @@
+package syncer
+
+import (
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/resourceversion"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// CacheTimeout limits the wait for a cache to show a write. A restarted watch may never show it.
+const CacheTimeout = 10 * time.Second
+
+// Expectations tracks writes of a value V that may not have reached the cache yet. The zero value
+// is ready for concurrent use.
+type Expectations[K comparable, V any] struct{ writes sync.Map }
+
+type expectation[V any] struct {
+	value   V
+	version string
+	at      time.Time
+}
+
+// Expect records a write and the resource version that it produced.
+func (e *Expectations[K, V]) Expect(key K, value V, version string) {
+	e.writes.Store(key, &expectation[V]{value, version, time.Now()})
+}
+
+// Pending returns the last write and how long to wait for it, if cached is nil or older.
+func (e *Expectations[K, V]) Pending(key K, cached client.Object) (value V, wait time.Duration, ok bool) {
+	stored, ok := e.writes.Load(key)
+	if !ok {
+		return value, 0, false
+	}
+	last := stored.(*expectation[V])
+	wait = CacheTimeout - time.Since(last.at)
+	if wait <= 0 || exists(cached) && !Older(cached.GetResourceVersion(), last.version) {
+		e.writes.CompareAndDelete(key, last)
+		return value, 0, false
+	}
+	return last.value, wait, true
+}
+
+// Forget drops the last write.
+func (e *Expectations[K, V]) Forget(key K) { e.writes.Delete(key) }
+
+// Older tells whether resource version a comes before b. What is no version is not older,
+// which costs at most one write more.
+func Older(a, b string) bool {
+	c, err := resourceversion.CompareResourceVersion(a, b)
+	return err == nil && c < 0
+}
+
+// Timers measures how long a state has lasted per key. The zero value is ready for concurrent use.
+type Timers struct{ started sync.Map }
+
+// Start starts the timer unless it is running, and returns the elapsed time.
+func (t *Timers) Start(key Key) time.Duration {
+	start, _ := t.started.LoadOrStore(key, time.Now())
+	return time.Since(start.(time.Time))
+}
+
+// Stop removes the timer, and returns the elapsed time if it was running.
+func (t *Timers) Stop(key Key) (time.Duration, bool) {
+	if start, ok := t.started.LoadAndDelete(key); ok {
+		return time.Since(start.(time.Time)), true
+	}
+	return 0, false
+}
+
+// deletionTTL must exceed the time that the deleted object's hub objects need to reach the cache.
+const deletionTTL = 10 * time.Minute
+
+// Deletions records observed deletions, to tell them from objects that a restore has lost. The
+// zero value is ready for concurrent use.
+type Deletions[K comparable] struct {
+	mu     sync.Mutex
+	at     map[K]time.Time
+	pruned time.Time
+}
+
+// Add records the deletion of k.
+func (o *Deletions[K]) Add(k K) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.at == nil {
+		o.at = map[K]time.Time{}
+	}
+	now := time.Now()
+	if now.Sub(o.pruned) > deletionTTL {
+		for k, at := range o.at {
+			if now.Sub(at) > deletionTTL {
+				delete(o.at, k)
+			}
+		}
+		o.pruned = now
+	}
+	o.at[k] = now
+}
+
+// Has reports whether the deletion of k was observed.
+func (o *Deletions[K]) Has(k K) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	_, ok := o.at[k]
+	return ok
+}
+
+// Forget records that k exists again.
+func (o *Deletions[K]) Forget(k K) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.at, k)
+}

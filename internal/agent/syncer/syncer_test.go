@@ -1,0 +1,123 @@
+package syncer
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	v1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+var key = types.NamespacedName{Namespace: "default", Name: "web"}
+
+func at(version string) *v1.Service {
+	return &v1.Service{ObjectMeta: metav1.ObjectMeta{ResourceVersion: version}}
+}
+
+func TestMemoryHoldsUntilTheCacheShows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Expectations[Key, string]{}
+		if _, _, ok := m.Pending(key, nil); ok {
+			t.Error("it knows what was never written")
+		}
+		m.Expect(key, "x", "100")
+		for _, cached := range []string{"9", "99"} {
+			if what, wait, ok := m.Pending(key, at(cached)); !ok || what != "x" || wait != CacheTimeout {
+				t.Errorf("at %s: %q, %s, %t", cached, what, wait, ok)
+			}
+		}
+		if _, _, ok := m.Pending(key, nil); !ok {
+			t.Error("an object that the cache doesn't have yet is forgotten")
+		}
+		if _, _, ok := m.Pending(key, at("100")); ok {
+			t.Error("it isn't forgotten when the cache has it")
+		}
+		m.Expect(key, "x", "100")
+		if _, _, ok := m.Pending(key, at("no number")); ok {
+			t.Error("versions that are no numbers hold something up")
+		}
+		m.Expect(key, "x", "100")
+		time.Sleep(CacheTimeout) // of the bubble's clock
+		if _, _, ok := m.Pending(key, nil); ok {
+			t.Error("it holds for ever")
+		}
+	})
+}
+
+func TestHubProblem(t *testing.T) {
+	resource := schema.GroupResource{Group: "cluster.x-k8s.io", Resource: "loadbalancers"}
+	for _, c := range []struct {
+		name    string
+		err     error
+		failing time.Duration
+		reason  string
+		retry   time.Duration
+		tell    bool
+	}{
+		{"what can't become true is told at once", apierrors.NewInvalid(clusterv1.GroupVersion.WithKind("LoadBalancer").GroupKind(), "x", nil), 0, clusterv1.ReasonInvalid, RejectedRetry, true},
+		{"an API server that just came back", apierrors.NewForbidden(resource, "x", nil), time.Second, ReasonHubRefuses, RejectedRetry, false},
+		{"no rights", apierrors.NewForbidden(resource, "x", nil), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
+		{"no credentials that it knows", apierrors.NewUnauthorized("x"), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
+		{"away for a moment", errors.New("refused"), time.Second, ReasonHubUnreachable, 0, false},
+		{"away", errors.New("refused"), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"too many ask", apierrors.NewTooManyRequests("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"nobody behind a load balancer", apierrors.NewGenericServerResponse(http.StatusBadGateway, "patch", resource, "x", "", 0, true), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"not ready", apierrors.NewServiceUnavailable("x"), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"too slow", apierrors.NewTimeoutError("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"a webhook that is dead for a moment", apierrors.NewInternalError(errors.New("x")), time.Second, ReasonHubRefuses, ErrorRetry, false},
+		{"a webhook that is dead", apierrors.NewInternalError(errors.New("x")), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+		{"a field that it doesn't know", apierrors.NewBadRequest("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+		{"more than it takes", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+	} {
+		p, retry, tell := hubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
+		if p.Reason != c.reason || retry != c.retry || tell != c.tell || p.Message == "" {
+			t.Errorf("%s: %+v, %s, %t", c.name, p, retry, tell)
+		}
+	}
+}
+
+func TestSoonest(t *testing.T) {
+	for _, c := range [][3]time.Duration{{0, 0, 0}, {0, 2, 2}, {2, 0, 2}, {1, 2, 1}, {2, 1, 1}} {
+		if got := Soonest(c[0], c[1]); got != c[2] {
+			t.Errorf("%d, %d: %d", c[0], c[1], got)
+		}
+	}
+}
+
+func TestOrphan(t *testing.T) {
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	at := func(d time.Duration) string { return now.Add(d).Format(time.RFC3339) }
+	for _, c := range []struct {
+		e    Evidence
+		keep bool
+		held time.Duration
+	}{
+		{Evidence{Made: true, Listed: true, Absent: true, Deleted: true}, false, 0},
+		{Evidence{Made: true, Listed: true, Absent: true}, true, HeldFor},
+		{Evidence{Made: true, Listed: true, Absent: true, HeldUntil: at(time.Hour)}, true, time.Hour},
+		{Evidence{Made: true, Listed: true, Absent: true, HeldUntil: at(0)}, false, 0},
+		{Evidence{Made: true, Listed: true, Absent: true, HeldUntil: "tomorrow"}, true, HeldFor},
+		{Evidence{Made: true, Listed: true, Absent: true, Deleted: true, HeldUntil: at(time.Hour)}, false, 0},
+		{Evidence{Listed: true, Absent: true, Deleted: true}, true, 0},
+		{Evidence{Made: true, Absent: true, Deleted: true}, true, 0},
+		{Evidence{Made: true, Listed: true, Deleted: true, HeldUntil: at(0)}, true, 0},
+	} {
+		c.e.Now = now
+		keep, until := Orphan(c.e)
+		held := time.Duration(0)
+		if !until.IsZero() {
+			held = until.Sub(now)
+		}
+		if (keep != "") != c.keep || held != c.held {
+			t.Errorf("%+v: %q, held for %s", c.e, keep, held)
+		}
+	}
+}

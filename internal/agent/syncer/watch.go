@@ -1,0 +1,167 @@
+package syncer
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/util/workqueue"
+	"sigs.k8s.io/controller-runtime/pkg/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
+)
+
+// Cluster names one of the two clusters. It is also a metric label value.
+type Cluster string
+
+// The clusters that the agent connects to.
+const (
+	Hub    Cluster = "hub"
+	Tenant Cluster = "tenant"
+)
+
+type queue = workqueue.TypedRateLimitingInterface[reconcile.Request]
+
+// Controller declares a reconciler and its inputs.
+type Controller struct {
+	Name       string
+	Reconciler reconcile.Reconciler
+	Workers    int
+	Watches    []Watch
+}
+
+// Watch is an input of a Controller.
+type Watch struct {
+	Cluster Cluster
+	// Object is the watched kind, if any. The agent is not ready until it is cached.
+	Object client.Object
+	// Source is called with the cache of Cluster.
+	Source func(cache.Cache) source.Source
+}
+
+// EventType says what happened to a watched object.
+type EventType int
+
+// The types of watch events.
+const (
+	Listed EventType = iota // part of the initial list
+	Created
+	Updated
+	Deleted // the deletion was observed
+	Missing // absent from a later list, for example after a restore
+)
+
+// WatchEvent is a change to a watched object. Old is set only for updates.
+type WatchEvent[T Object] struct {
+	Type        EventType
+	Object, Old T
+}
+
+// Gone reports whether the object no longer exists.
+func (e WatchEvent[T]) Gone() bool { return e.Type == Deleted || e.Type == Missing }
+
+// OwnerFunc returns the tenant object that an object belongs to, if any.
+type OwnerFunc func(metav1.Object) (Key, bool)
+
+// Owners returns the object's owners before and after the change.
+func (e WatchEvent[T]) Owners(owner OwnerFunc) (keys []Key) {
+	for _, obj := range []T{e.Old, e.Object} {
+		if !exists(obj) {
+			continue
+		}
+		if key, ok := owner(obj); ok {
+			keys = append(keys, key)
+		}
+	}
+	return slices.Compact(keys)
+}
+
+// WatchKind watches objects of type T and enqueues the keys that handle returns.
+func WatchKind[T Object](in Cluster, handle func(context.Context, WatchEvent[T]) []Key) Watch {
+	enqueue := func(ctx context.Context, q queue, e WatchEvent[T]) {
+		for _, key := range handle(ctx, e) {
+			q.Add(reconcile.Request{NamespacedName: key})
+		}
+	}
+	funcs := handler.TypedFuncs[T, reconcile.Request]{
+		CreateFunc: func(ctx context.Context, e event.TypedCreateEvent[T], q queue) {
+			t := Created
+			if e.IsInInitialList {
+				t = Listed
+			}
+			enqueue(ctx, q, WatchEvent[T]{Type: t, Object: e.Object})
+		},
+		UpdateFunc: func(ctx context.Context, e event.TypedUpdateEvent[T], q queue) {
+			enqueue(ctx, q, WatchEvent[T]{Type: Updated, Object: e.ObjectNew, Old: e.ObjectOld})
+		},
+		DeleteFunc: func(ctx context.Context, e event.TypedDeleteEvent[T], q queue) {
+			t := Deleted
+			if e.DeleteStateUnknown && e.Object.GetDeletionTimestamp() == nil {
+				t = Missing
+			}
+			enqueue(ctx, q, WatchEvent[T]{Type: t, Object: e.Object})
+		},
+	}
+	obj := newObject[T]()
+	return Watch{Cluster: in, Object: obj, Source: func(c cache.Cache) source.Source { return source.Kind[T](c, obj, funcs) }}
+}
+
+// WatchWritten is WatchKind for hub objects that w writes. It lets w recreate a deleted object
+// without waiting for the cache to show the previous write.
+func WatchWritten[T Object](w *Writer, handle func(WatchEvent[T]) []Key) Watch {
+	return WatchKind(Hub, func(_ context.Context, e WatchEvent[T]) []Key {
+		if e.Gone() {
+			w.written.Forget(idOf(e.Object))
+		}
+		return handle(e)
+	})
+}
+
+// WatchSource adds an input that needs no cache.
+func WatchSource(s source.Source) Watch {
+	return Watch{Source: func(cache.Cache) source.Source { return s }}
+}
+
+// Index indexes a kind by its owner's namespace/name. An index starts an informer, so it is added
+// only when the controller starts in the leader.
+func Index(in Cluster, kind client.Object, field string, owner OwnerFunc) Watch {
+	return Watch{Cluster: in, Source: func(c cache.Cache) source.Source {
+		return source.Func(func(ctx context.Context, _ queue) error {
+			err := c.IndexField(ctx, kind, field, func(obj client.Object) []string {
+				if key, ok := owner(obj); ok {
+					return []string{key.String()}
+				}
+				return nil
+			})
+			if ctx.Err() != nil {
+				return nil
+			}
+			return err
+		})
+	}}
+}
+
+// Trigger enqueues keys from outside a watch. It is safe for concurrent use.
+type Trigger struct{ queue atomic.Pointer[queue] }
+
+// Watch connects t to a controller, which starts with the initial keys.
+func (t *Trigger) Watch(initial ...Key) Watch {
+	return WatchSource(source.Func(func(_ context.Context, q queue) error {
+		t.queue.Store(&q)
+		for _, key := range initial {
+			t.Enqueue(key)
+		}
+		return nil
+	}))
+}
+
+// Enqueue adds a key. It does nothing before the controller starts and reconciles all keys.
+func (t *Trigger) Enqueue(key Key) {
+	if q := t.queue.Load(); q != nil {
+		(*q).Add(reconcile.Request{NamespacedName: key})
+	}
+}

@@ -1,0 +1,273 @@
+package syncer
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// Change is the desired state of one hub object, which must have a Spec field.
+type Change struct {
+	// Desired is nil to delete the object. Current is nil if the hub does not have it.
+	Desired, Current client.Object
+	// Serial postpones the change until the cache shows the previous write.
+	Serial bool
+	// Locked makes the write fail if the object no longer matches Current.
+	Locked bool
+	// Frequent changes are not logged and do not keep a resync from finishing.
+	Frequent bool
+	// BeforeWrite and AfterWrite are optional. AfterWrite runs only on success.
+	BeforeWrite, AfterWrite func()
+}
+
+// Objects is the set of hub objects for one tenant object. Every field is optional.
+type Objects struct {
+	// Dependencies are written first, so that the primary object finds them.
+	Dependencies []Change
+	// Primary is written if all dependencies succeed, and Fallback if one fails.
+	Primary, Fallback *Change
+	// Obsolete objects are deleted once the cache shows all the others as desired.
+	Obsolete []client.Object
+	// RequeueAfter is when to compute the set again, even if no watch fires.
+	RequeueAfter time.Duration
+}
+
+// Result is the outcome of applying Objects.
+type Result struct {
+	// InSync is true if the primary object was already as desired.
+	InSync bool
+	// DependencyFailed is true if a dependency could not be written.
+	DependencyFailed bool
+	// Changed is true if an object was written, or an earlier write is not visible yet.
+	Changed      bool
+	RequeueAfter time.Duration
+	// Problem is set by a Loop if the user should see a failed write.
+	Problem *diag.Problem
+}
+
+// LoadBalancer returns a desired LoadBalancer.
+func LoadBalancer(name string, annotations map[string]string, spec clusterv1.LoadBalancerSpec) *clusterv1.LoadBalancer {
+	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: spec}
+}
+
+// TargetGroup returns a desired TargetGroup.
+func TargetGroup(name string, labels, annotations map[string]string, spec v1alpha1.TargetGroupSpec) *v1alpha1.TargetGroup {
+	return &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels, Annotations: annotations}, Spec: spec}
+}
+
+type objectID struct{ kind, name string }
+
+func idOf(obj client.Object) objectID { return objectID{kindOf(obj), obj.GetName()} }
+
+// Writer writes the hub objects of one source. It does not repeat a write just because the cache
+// is behind. It is safe for concurrent use.
+type Writer struct {
+	env     *Env
+	written Expectations[objectID, client.Object]
+}
+
+// NewWriter returns a Writer for the tenant's hub namespace.
+func NewWriter(env *Env) *Writer { return &Writer{env: env} }
+
+// Pending returns the last write to the named object and how long to wait for it. It returns nil
+// and 0 if current, which may be nil, is up to date.
+func Pending[T Object](w *Writer, name string, current T) (T, time.Duration) {
+	last, wait, _ := w.written.Pending(objectID{kindOf(current), name}, current)
+	obj, _ := last.(T)
+	return obj, wait
+}
+
+// Apply writes the objects that differ from the hub's.
+func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
+	var res Result
+	apply := func(c Change) (wrote, inSync bool, err error) {
+		wrote, wait, err := w.apply(ctx, c)
+		changed := wrote || wait > 0
+		res.Changed = res.Changed || changed && !c.Frequent
+		res.RequeueAfter = Soonest(res.RequeueAfter, wait)
+		return wrote, !changed && err == nil && exists(c.Desired), err
+	}
+	var errs []error
+	var expired []client.Object
+	for _, c := range set.Dependencies {
+		wrote, _, err := apply(c)
+		errs = append(errs, err)
+		if wrote && !c.Locked && exists(c.Desired) && retainedUntil(c.Desired) == "" && retainedUntil(c.Current) != "" {
+			expired = append(expired, c.Current)
+		}
+	}
+	// Server-side apply keeps a deadline that an operator has edited. Remove it only after all
+	// groups are written, or the remaining targets would be retained again.
+	err := errors.Join(errs...)
+	for _, obj := range expired {
+		if err == nil {
+			err = w.setRetention(ctx, obj, nil)
+		}
+	}
+	primary := set.Primary
+	if err != nil {
+		primary, res.DependencyFailed = set.Fallback, true
+	}
+	if primary != nil {
+		_, inSync, primaryErr := apply(*primary)
+		res.InSync, err = inSync, cmp.Or(primaryErr, err)
+	}
+	if err == nil && res.RequeueAfter == 0 {
+		err = w.delete(ctx, set.Obsolete...)
+	}
+	res.RequeueAfter = Soonest(res.RequeueAfter, set.RequeueAfter)
+	return res, err
+}
+
+// apply makes one change, and returns how long to wait for the cache to show it.
+func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Duration, err error) {
+	if !exists(c.Desired) {
+		if _, wait, pending := w.written.Pending(idOf(c.Current), c.Current); pending && c.Serial {
+			return false, wait, nil
+		}
+		return c.Current.GetDeletionTimestamp() == nil, 0, w.delete(ctx, c.Current)
+	}
+	id := idOf(c.Desired)
+	if origin := c.Desired.GetAnnotations()[v1alpha1.AnnotationOrigin]; origin != "" && exists(c.Current) && c.Current.GetAnnotations()[v1alpha1.AnnotationOrigin] != origin {
+		return false, 0, nameConflictError(id)
+	}
+	// A TargetGroup's retention deadline is part of its desired state. Other deadlines are set by the Loop.
+	_, isGroup := c.Desired.(*v1alpha1.TargetGroup)
+	switch last, wait, pending := w.written.Pending(id, c.Current); {
+	case pending && (c.Serial || Matches(last, c.Desired)):
+		return false, wait, nil
+	case !pending && Matches(c.Current, c.Desired) && (!isGroup || retainedUntil(c.Current) == retainedUntil(c.Desired)):
+		return false, 0, nil
+	}
+	if c.BeforeWrite != nil {
+		c.BeforeWrite()
+	}
+	write := w.serverSideApply
+	if c.Locked {
+		write = w.createOrPatch
+	}
+	stored, err := write(ctx, c)
+	if err := w.record("applying", id, err); err != nil {
+		return false, 0, err
+	}
+	w.written.Expect(id, c.Desired, stored.GetResourceVersion())
+	if c.AfterWrite != nil {
+		c.AfterWrite()
+	}
+	if !c.Frequent {
+		w.env.Log.Info("applied hub object", "kind", id.kind, "name", id.name, "origin", c.Desired.GetAnnotations()[v1alpha1.AnnotationOrigin])
+	}
+	return true, CacheTimeout, nil
+}
+
+func (w *Writer) serverSideApply(ctx context.Context, c Change) (client.Object, error) {
+	gvk, err := w.env.Hub.GroupVersionKindFor(c.Desired)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := runtime.DefaultUnstructuredConverter.ToUnstructured(specOf(c.Desired).Addr().Interface())
+	if err != nil {
+		return nil, err
+	}
+	u := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
+	u.SetGroupVersionKind(gvk)
+	u.SetNamespace(w.env.Namespace)
+	u.SetName(c.Desired.GetName())
+	u.SetLabels(c.Desired.GetLabels())
+	u.SetAnnotations(c.Desired.GetAnnotations())
+	u.SetFinalizers(c.Desired.GetFinalizers())
+	return u, w.env.Hub.Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(FieldManager), client.ForceOwnership)
+}
+
+func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, error) {
+	desired := clone(c.Desired)
+	if !exists(c.Current) {
+		desired.SetNamespace(w.env.Namespace)
+		return desired, w.env.Hub.Create(ctx, desired, client.FieldOwner(FieldManager))
+	}
+	next := clone(c.Current)
+	specOf(next).Set(specOf(desired))
+	delete(next.GetAnnotations(), v1alpha1.AnnotationHeldUntil)
+	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
+	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
+	return next, w.env.Hub.Patch(ctx, next, client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager))
+}
+
+// delete deletes objects unless they are already terminating, gone or replaced.
+func (w *Writer) delete(ctx context.Context, objects ...client.Object) error {
+	var errs []error
+	for _, obj := range objects {
+		if obj.GetDeletionTimestamp() != nil {
+			continue
+		}
+		uid := obj.GetUID()
+		err := client.IgnoreNotFound(w.record("deleting", idOf(obj), w.env.Hub.Delete(ctx, clone(obj), client.Preconditions{UID: &uid})))
+		if err == nil {
+			w.written.Forget(idOf(obj))
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// setRetention sets an object's retention deadline, or removes it if until is nil.
+func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *string) error {
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": obj.GetUID(), "annotations": map[string]any{v1alpha1.AnnotationHeldUntil: until}}})
+	if err != nil {
+		return fmt.Errorf("encoding a patch: %w", err)
+	}
+	err = w.env.Hub.Patch(ctx, clone(obj), client.RawPatch(types.MergePatchType, patch), client.FieldOwner(FieldManager))
+	return client.IgnoreNotFound(w.record("annotating", idOf(obj), err))
+}
+
+// record counts a write and adds context to its error.
+func (w *Writer) record(verb string, id objectID, err error) error {
+	w.env.Metrics.RecordWrite(Hub, strings.ToLower(id.kind), err)
+	if err != nil {
+		return fmt.Errorf("%s %s %s: %w", verb, id.kind, id.name, err)
+	}
+	return nil
+}
+
+// Matches reports whether obj has the desired spec and metadata, ignoring the retention deadline.
+func Matches(obj, desired client.Object) bool {
+	includes := func(have, want map[string]string) bool {
+		for k, v := range want {
+			if k != v1alpha1.AnnotationHeldUntil && have[k] != v {
+				return false
+			}
+		}
+		return true
+	}
+	return exists(obj) && includes(obj.GetLabels(), desired.GetLabels()) && includes(obj.GetAnnotations(), desired.GetAnnotations()) &&
+		sets.New(obj.GetFinalizers()...).HasAll(desired.GetFinalizers()...) &&
+		equality.Semantic.DeepEqual(specOf(obj).Interface(), specOf(desired).Interface())
+}
+
+func retainedUntil(obj client.Object) string {
+	if !exists(obj) {
+		return ""
+	}
+	return obj.GetAnnotations()[v1alpha1.AnnotationHeldUntil]
+}
+
+func specOf(obj client.Object) reflect.Value { return reflect.ValueOf(obj).Elem().FieldByName("Spec") }
+
+func clone(obj client.Object) client.Object { return obj.DeepCopyObject().(client.Object) }
