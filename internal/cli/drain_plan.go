@@ -99,16 +99,15 @@ func mayTakeNew(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 // l: by what they report, for where l has a check of its own, a TargetGroup's status says nothing of that one; or by what whoever
 // else sends says. doubt is why it can't be told; empty: it can.
 func passing(o *Objects, l *clusterv1.LoadBalancer) (passes func(g *v1alpha1.TargetGroup, i int) bool, doubt string) {
-	if byService(o, l) {
+	switch o.backendOf(l).Health {
+	case translate.HealthFromReadiness:
 		return func(g *v1alpha1.TargetGroup, i int) bool { return ready(&g.Spec.Targets[i]) }, ""
-	}
-	if byOthers(o, l) {
+	case translate.HealthFromAnnotations:
 		return func(g *v1alpha1.TargetGroup, i int) bool {
 			return slices.Contains(l.Status.ActiveTargets, g.Spec.Targets[i].Name)
 		}, ""
-	}
-	if byProvider(o, l) {
-		return func(*v1alpha1.TargetGroup, int) bool { return true }, "its provider alone knows which targets pass its check: see status.targets of " + providerObject(l)
+	case translate.HealthFromResource:
+		return func(*v1alpha1.TargetGroup, int) bool { return true }, "its provider alone knows which targets pass its check: see status.targets of " + o.describeBackend(l).Owner
 	}
 	own := l.Spec.HealthCheck != nil && l.Spec.HealthCheck.Type != clusterv1.HealthCheckNone
 	if own {

@@ -25,15 +25,14 @@ func (o *Objects) mayJudge() bool {
 // membersRung says which members get l's connections. It builds what a proxy builds.
 func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: Skipped}
-	if byService(o, l) {
+	switch o.backendOf(l).Health {
+	case translate.HealthFromReadiness:
 		return readyRung(o, l)
-	}
-	if byOthers(o, l) {
+	case translate.HealthFromAnnotations:
 		r.Message = "whoever manages its load balancer says what becomes of them"
 		return r
-	}
-	if byProvider(o, l) {
-		r.Message = "what becomes of each is in status.targets of " + providerObject(l)
+	case translate.HealthFromResource:
+		r.Message = "what becomes of each is in status.targets of " + o.describeBackend(l).Owner
 		return r
 	}
 	if !o.mayJudge() {

@@ -100,16 +100,7 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		r.State, r.Evidence, r.Fix = Broken, []Evidence{ev}, "Start fairlead manager, or see to the one that hangs."
 	}
 	if r.State == OK {
-		switch {
-		case byService(o, l):
-			r.Message = "its Service in the hub has an address, and all endpoints are written; whether packets flow is for the hub's implementation to say"
-		case byOthers(o, l):
-			r.Message = "nobody here looks whether it serves: whoever manages it can say"
-		case byProvider(o, l):
-			r.Message = "by its provider, as " + providerObject(l) + " says"
-		default:
-			r.Message = "on every proxy that was live then"
-		}
+		r.Message = o.describeBackend(l).Programmed
 		if d := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == metav1.ConditionTrue &&
 			(d.Reason == clusterv1.ReasonPartlyServed || d.Reason == clusterv1.ReasonNotServed) {
 			r.State, r.Reason, r.Message, r.Since = Broken, d.Reason, d.Message, &d.LastTransitionTime
@@ -119,7 +110,7 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		r.Fix = portFix(l)
 	}
 	_, class := o.classOf(l)
-	if byService(o, l) || byOthers(o, l) || byProvider(o, l) {
+	if o.backendOf(l).Delegated {
 		return r
 	}
 	if o.hidden("proxies") || o.hidden("loadbalancerclasses") || o.hidden("leases") {

@@ -47,8 +47,7 @@ type outputs struct {
 // ours says that this proxy's pool serves the LoadBalancer's class, or that
 // nobody can know whose it is.
 func ours(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool string) bool {
-	switch {
-	case l.DeletionTimestamp != nil, ByProvider(l, class), class != nil && (class.Spec.Service != nil || class.Spec.HooksOnly != nil):
+	if l.DeletionTimestamp != nil || BackendOf(l, class).Delegated {
 		return false
 	}
 	return class == nil || class.Spec.Proxy == nil || class.Spec.Proxy.Pool == pool

@@ -1,10 +1,12 @@
 package translate
 
 import (
+	"fmt"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
 // ProviderGroup is the API group of provider kinds, and of their templates.
@@ -13,9 +15,33 @@ const ProviderGroup = "infrastructure.cluster.x-k8s.io"
 // templateSuffix ends the name of a template's kind; what is before it is made from the template.
 const templateSuffix = "Template"
 
-// ByProvider says whether an object of a provider kind serves a LoadBalancer. class is its own, nil if that doesn't exist.
-func ByProvider(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) bool {
-	return l.Spec.InfrastructureRef != nil || class != nil && class.Spec.InfrastructureTemplate != nil
+func providerBackend() Backend {
+	return Backend{
+		Type: BackendProvider, Delegated: true, OperatorOnly: true, ManagesEndpoint: true, Health: HealthFromResource,
+		validateClass: (*findings).classTemplate, validate: (*findings).onProvider,
+		Describe: func(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
+			d := BackendDescription{Owner: providerObject(l), Programmed: "by its provider, as " + providerObject(l) + " says"}
+			if ref := l.Spec.InfrastructureRef; ref != nil {
+				d.Class = fmt.Sprintf("%s %s implements it", ref.Kind, ref.Name)
+			} else {
+				d.Class = fmt.Sprintf("an object made from %s %s, by its provider", class.Spec.InfrastructureTemplate.Kind, class.Spec.InfrastructureTemplate.Name)
+			}
+			return d
+		},
+	}
+}
+
+// providerObject names the object of a provider kind that serves l, for a message.
+func providerObject(l *clusterv1.LoadBalancer) string {
+	if ref := l.Spec.InfrastructureRef; ref != nil {
+		return ref.Kind + " " + l.Namespace + "/" + ref.Name
+	}
+	of, name, _ := strings.Cut(l.Annotations[v1alpha1.AnnotationImplementedBy], "/")
+	kind := schema.ParseGroupKind(of).Kind
+	if kind == "" {
+		return "its provider's object"
+	}
+	return kind + " " + l.Namespace + "/" + name
 }
 
 // KindOfTemplate is the kind that is made from a kind of template; "" where that is none.
@@ -54,7 +80,7 @@ func (f *findings) classTemplate(class *v1alpha1.LoadBalancerClass) {
 }
 
 // onProvider finds what a provider isn't told.
-func (f *findings) onProvider(l *clusterv1.LoadBalancer) {
+func (f *findings) onProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
 	if len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
 		f.without("spec.addresses", clusterv1.ReasonNotSupported, "the provider chooses the addresses: say in spec.endpoint which is wanted, and remove addresses and addressPools")
 	}

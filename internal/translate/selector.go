@@ -33,9 +33,9 @@ func Resolved(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 		// Whoever writes LoadBalancers there could hold Machines, mark the hub's Nodes, and read of both.
 		return "", fmt.Sprintf("in a Tenant's namespace %ss are not resolved: select TargetGroups, or make it in a namespace of no Tenant", kind)
 	case class == nil:
-	case class.Spec.Proxy == nil && class.Spec.Service == nil && class.Spec.InfrastructureTemplate == nil && class.Spec.HooksOnly == nil:
+	case BackendOfClass(class).Type == BackendUnknown:
 		return "", fmt.Sprintf("%ss are resolved for classes with proxy, service, infrastructureTemplate or hooksOnly alone: use one, or select TargetGroups", kind)
-	case class.Spec.HooksOnly != nil && kind == lifecycle.Nodes:
+	case BackendOfClass(class).Health == HealthFromAnnotations && kind == lifecycle.Nodes:
 		return "", "with hooksOnly somebody else's load balancer is told of Machines, and Nodes have no hooks: use another class"
 	}
 	return kind, ""

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -14,6 +15,20 @@ import (
 
 // typeClusterIP is of a Service that only the hub reaches.
 const typeClusterIP = "ClusterIP"
+
+func serviceBackend() Backend {
+	return Backend{
+		Type: BackendService, Delegated: true, Health: HealthFromReadiness,
+		validateClass: (*findings).classService, validate: (*findings).onService,
+		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
+			return BackendDescription{
+				Class:      fmt.Sprintf("a Service of the hub, of type %s, by the hub's own implementation", class.Spec.Service.Type),
+				Programmed: "its Service in the hub has an address, and all endpoints are written; whether packets flow is for the hub's implementation to say",
+				Owner:      "the hub's own Services",
+			}
+		},
+	}
+}
 
 // classService judges what a class says of its Services.
 func (f *findings) classService(class *v1alpha1.LoadBalancerClass) {

@@ -39,16 +39,7 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	f.comforts(l)
 	f.endpoint(l, class, tenant)
 	f.targets(l, class, tenant)
-	switch {
-	case ByProvider(l, class):
-		f.onProvider(l)
-	case class != nil && class.Spec.Service != nil:
-		f.onService(l, class, tenant)
-	case class != nil && class.Spec.HooksOnly != nil:
-		f.onOthers(l, class, tenant)
-	default:
-		f.onProxies(l)
-	}
+	BackendOf(l, class).validate(f, l, class, tenant)
 	f.ports(l)
 	return f.sorted()
 }
@@ -82,7 +73,7 @@ func (f *findings) class(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancer
 			f.refuse("spec.className", p.Reason, "class %q: %s: %s", name, p.Field, p.Message)
 		}
 	}
-	if tenant != nil && class.Spec.InfrastructureTemplate != nil {
+	if tenant != nil && BackendOfClass(class).OperatorOnly {
 		f.refuse("spec.className", clusterv1.ReasonNotSupported, "class %q: provider kinds serve no LoadBalancers of Tenants yet: name a class with proxies or of Services", name)
 	}
 }
@@ -93,20 +84,7 @@ func ValidateClass(class *v1alpha1.LoadBalancerClass) []lb.Problem {
 		return nil
 	}
 	f := &findings{object: lb.ObjectRef{Kind: "LoadBalancerClass", Name: class.Name}}
-	switch p := class.Spec.Proxy; {
-	case class.Spec.Service != nil:
-		f.classService(class)
-	case class.Spec.InfrastructureTemplate != nil:
-		f.classTemplate(class)
-	case class.Spec.HooksOnly != nil:
-		f.classHooksOnly(class)
-	case p == nil:
-		f.refuse("spec", clusterv1.ReasonNotSupported, "only classes with spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly are supported: use one")
-	case p.Placement != "" && p.Placement != v1alpha1.PlacementEvery:
-		f.refuse("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet: use placement Every", p.Placement)
-	case p.ClientAddress != "" && p.ClientAddress != v1alpha1.ClientAddressKeep && p.ClientAddress != v1alpha1.ClientAddressHide:
-		f.without("spec.proxy.clientAddress", clusterv1.ReasonInvalid, "%q is unknown, clients' addresses are hidden: use Keep or Hide", p.ClientAddress)
-	}
+	BackendOfClass(class).validateClass(f, class)
 	if d := class.Spec.Defaults; d != nil {
 		f.bounded("spec.defaults.drainTimeout", d.DrainTimeout, 0, maxDuration)
 		f.healthCheck("spec.defaults.healthCheck", d.HealthCheck)
@@ -117,7 +95,7 @@ func ValidateClass(class *v1alpha1.LoadBalancerClass) []lb.Problem {
 // wholeSpec finds what refuses the whole LoadBalancer.
 func (f *findings) wholeSpec(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
 	s := &l.Spec
-	if len(Ports(l)) == 0 && !ByProvider(l, class) { // which knows whether it is a control plane's
+	if len(Ports(l)) == 0 && !BackendOf(l, class).ManagesEndpoint { // which knows whether it is a control plane's
 		f.refuse("spec.ports", clusterv1.ReasonNoPorts, "there is no port: add one")
 	}
 	f.sources(l)
@@ -149,7 +127,7 @@ func (f *findings) endpoint(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalan
 		}
 		return
 	}
-	if e := s.Endpoint; e != nil && e.Host != "" && !ByProvider(l, class) {
+	if e := s.Endpoint; e != nil && e.Host != "" && !BackendOf(l, class).ManagesEndpoint {
 		f.without("spec.endpoint", clusterv1.ReasonNotSupported, "only a control plane's endpoint is published: set spec.role to ControlPlane, or remove it")
 	}
 	if len(s.AlternateEndpoints) > 0 {
@@ -175,14 +153,6 @@ func (f *findings) targets(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalanc
 	}
 	if len(l.Spec.AddressTypes) > 0 && resolved == "" {
 		f.without("spec.addressTypes", clusterv1.ReasonNotSupported, "only Machines' and Nodes' addresses are chosen from: remove them")
-	}
-}
-
-// onProxies finds what our proxies serve without.
-func (f *findings) onProxies(l *clusterv1.LoadBalancer) {
-	s := &l.Spec
-	if d := s.SessionAffinityTimeout; s.SessionAffinity == clusterv1.SessionAffinityClientIP && d != nil && d.Duration != defaultAffinityTimeout {
-		f.without("spec.sessionAffinityTimeout", clusterv1.ReasonNotSupported, "affinity does not end by time, a client keeps its target until targets change: remove it")
 	}
 }
 

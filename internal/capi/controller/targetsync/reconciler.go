@@ -131,7 +131,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		}
 		return r.letGo(ctx, l, class)
 	}
-	if (class != nil || l.Spec.InfrastructureRef != nil || r.Elsewhere != nil) && !r.watched(kind).Empty() { // else nothing of it is written, and there is nothing to take away before it goes
+	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.Elsewhere != nil) && !r.watched(kind).Empty() { // else nothing of it is written, and there is nothing to take away before it goes
 		if err := kube.Guard(ctx, r.Client, l, clusterv1.MembersFinalizer); err != nil {
 			return reconcile.Result{}, err
 		}

@@ -14,6 +14,7 @@ import (
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -46,8 +47,8 @@ func (v *view) stop(reason, message string) {
 // view reads what there is; objects of the kind and TargetGroups from whom it is told.
 func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, kind rules.Kind, from source) (*view, error) {
 	v := &view{Facts: machines.Facts{LoadBalancer: l, Kind: kind, Shared: machines.Held(kind, l), Selects: func(*machines.Machine) bool { return false }}}
-	v.Unchecked = class != nil && class.Spec.Service != nil
-	v.Asks = class != nil && class.Spec.HooksOnly != nil
+	health := translate.BackendOf(l, class).Health
+	v.Unchecked, v.Asks = health == translate.HealthFromReadiness, health == translate.HealthFromAnnotations
 	var unknown *diag.Problem
 	v.witness, unknown = r.witness(l, class, func(uid string) (map[string]string, bool) {
 		if o := v.objects[uid]; o != nil {

@@ -236,7 +236,7 @@ func (r *Reconciler) Prime(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, refused := refusedAll(in.problems(l), translate.Ports(l)); !refused && !in.byService() && !in.byOthers() && !translate.ByProvider(l, in.class) {
+		if _, refused := refusedAll(in.problems(l), translate.Ports(l)); !refused && !in.byService() && !in.byOthers() && translate.BackendOf(l, in.class).Type != translate.BackendProvider {
 			needs = append(needs, in.needs(l, r.Services.Count(l.Namespace)))
 		}
 	}

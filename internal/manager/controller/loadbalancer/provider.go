@@ -23,7 +23,7 @@ func (r *Reconciler) onProvider(ctx context.Context, l *clusterv1.LoadBalancer, 
 		return false, reconcile.Result{}, nil
 	}
 	has := r.Providers != nil && provider.Has(l)
-	if !translate.ByProvider(l, in.class) && (in.class != nil || !has) {
+	if translate.BackendOf(l, in.class).Type != translate.BackendProvider && (in.class != nil || !has) {
 		if has {
 			left, err := r.Providers.LetGo(ctx, l)
 			if err != nil {
@@ -103,7 +103,7 @@ func (r *Reconciler) releaseProvider(ctx context.Context, l *clusterv1.LoadBalan
 	if err != nil {
 		return "", err
 	}
-	if !provider.Has(l) && (in.tenant != nil || !translate.ByProvider(l, in.class)) {
+	if !provider.Has(l) && (in.tenant != nil || translate.BackendOf(l, in.class).Type != translate.BackendProvider) {
 		return "", nil
 	}
 	if still, err := r.Providers.Still(ctx, l); err != nil || still != "" {

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -77,7 +78,7 @@ func (r *Reconciler) apart(ctx context.Context, g *v1alpha1.TargetGroup) (string
 	}
 	l, class := &clusterv1.LoadBalancer{}, &v1alpha1.LoadBalancerClass{}
 	err := r.Client.Get(ctx, types.NamespacedName{Namespace: g.Namespace, Name: g.Labels[v1alpha1.LabelFor]}, l)
-	if err == nil && l.Spec.InfrastructureRef != nil {
+	if err == nil && translate.BackendOf(l, nil).Delegated {
 		return l.Name, nil
 	}
 	if err == nil {
@@ -86,7 +87,7 @@ func (r *Reconciler) apart(ctx context.Context, g *v1alpha1.TargetGroup) (string
 	switch {
 	case client.IgnoreNotFound(err) != nil:
 		return "", fmt.Errorf("reading the LoadBalancer of TargetGroup %s/%s, and its class: %w", g.Namespace, g.Name, err)
-	case err != nil, class.Spec.Proxy != nil:
+	case err != nil, translate.BackendOfClass(class).Type == translate.BackendProxy:
 		return "", nil
 	}
 	return l.Name, nil

@@ -9,38 +9,22 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/translate"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// byService says that a Service of the hub serves l, and not proxies.
-func byService(o *Objects, l *clusterv1.LoadBalancer) bool {
+func (o *Objects) backendOf(l *clusterv1.LoadBalancer) translate.Backend {
 	_, class := o.classOf(l)
-	return class != nil && class.Spec.Service != nil && l.Spec.InfrastructureRef == nil
+	return translate.BackendOf(l, class)
 }
 
-// byProvider says that an object of a provider kind serves l, and not proxies.
-func byProvider(o *Objects, l *clusterv1.LoadBalancer) bool {
+func (o *Objects) describeBackend(l *clusterv1.LoadBalancer) translate.BackendDescription {
 	_, class := o.classOf(l)
-	return translate.ByProvider(l, class)
-}
-
-// providerObject names the object of a provider kind that serves l, for a message.
-func providerObject(l *clusterv1.LoadBalancer) string {
-	if ref := l.Spec.InfrastructureRef; ref != nil {
-		return ref.Kind + " " + l.Namespace + "/" + ref.Name
-	}
-	of, name, _ := strings.Cut(l.Annotations[v1alpha1.AnnotationImplementedBy], "/")
-	kind := schema.ParseGroupKind(of).Kind
-	if kind == "" {
-		return "its provider's object"
-	}
-	return kind + " " + l.Namespace + "/" + name
+	return translate.BackendOf(l, class).Describe(l, class)
 }
 
 // givenTo is the LoadBalancer that shows an address that no pool gave; nil: none does.
 func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 	for _, l := range o.LoadBalancers {
-		if (byService(o, l) || byOthers(o, l) || byProvider(o, l)) && slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
+		if o.backendOf(l).Delegated && slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
 			return l
 		}
 	}

@@ -1,9 +1,26 @@
 package translate
 
 import (
+	"fmt"
+
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
+
+func externalBackend() Backend {
+	return Backend{
+		Type: BackendExternal, Delegated: true, Health: HealthFromAnnotations,
+		validateClass: (*findings).classHooksOnly, validate: (*findings).onOthers,
+		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
+			ref := class.Spec.HooksOnly.InfrastructureRef
+			return BackendDescription{
+				Class:      fmt.Sprintf("%s %s, which somebody else manages", ref.Kind, ref.Name),
+				Programmed: "nobody here looks whether it serves: whoever manages it can say",
+				Owner:      "whoever manages its load balancer",
+			}
+		},
+	}
+}
 
 // classHooksOnly judges a class whose load balancers somebody else manages.
 func (f *findings) classHooksOnly(class *v1alpha1.LoadBalancerClass) {

@@ -1,0 +1,122 @@
+package translate
+
+import (
+	"fmt"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+)
+
+// BackendType names an implementation of LoadBalancers.
+type BackendType string
+
+// Backend types.
+const (
+	// BackendUnknown means that the class is missing or selects no supported backend.
+	BackendUnknown  BackendType = ""
+	BackendProxy    BackendType = "proxy"
+	BackendService  BackendType = "service"
+	BackendProvider BackendType = "provider"
+	BackendExternal BackendType = "external"
+)
+
+// HealthSource is where a backend gets the health of its targets.
+type HealthSource int
+
+const (
+	// HealthFromProxies means that Fairlead's proxies check the targets.
+	HealthFromProxies HealthSource = iota
+	// HealthFromReadiness means that the ready field of each target replaces a health check.
+	HealthFromReadiness
+	// HealthFromAnnotations means that an external controller annotates each Machine.
+	HealthFromAnnotations
+	// HealthFromResource means that the status of the backend's own resource lists the targets.
+	HealthFromResource
+)
+
+// Backend holds the capabilities and validation rules of a backend type. The manager, the proxy and
+// the CLI share it. The code that reconciles each type is under internal/backend.
+type Backend struct {
+	Type BackendType
+	// Delegated is true if another system assigns the addresses and forwards the traffic, so that
+	// no AddressPool or proxy is involved.
+	Delegated bool
+	// OperatorOnly is true if the backend is not available in Tenant namespaces.
+	OperatorOnly bool
+	// ManagesEndpoint is true if the backend honors spec.endpoint and can default the ports.
+	ManagesEndpoint bool
+	Health          HealthSource
+	// Describe returns the text that the CLI prints about the backend.
+	Describe func(*clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) BackendDescription
+
+	validateClass func(*findings, *v1alpha1.LoadBalancerClass)
+	validate      func(*findings, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass, *v1alpha1.Tenant)
+}
+
+// BackendDescription describes the backend of one LoadBalancer to a user.
+type BackendDescription struct {
+	// Class summarizes the backend's configuration.
+	Class string
+	// Programmed explains what the Programmed condition guarantees.
+	Programmed string
+	// Owner names the system that assigns the addresses of a delegated backend.
+	Owner string
+}
+
+// BackendOf returns the backend that a LoadBalancer selects. class is nil if it does not exist.
+func BackendOf(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) Backend {
+	if l.Spec.InfrastructureRef != nil {
+		return providerBackend()
+	}
+	return BackendOfClass(class)
+}
+
+// BackendOfClass returns the backend that a class selects. class may be nil.
+func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
+	switch {
+	case class == nil:
+	case class.Spec.Service != nil:
+		return serviceBackend()
+	case class.Spec.InfrastructureTemplate != nil:
+		return providerBackend()
+	case class.Spec.HooksOnly != nil:
+		return externalBackend()
+	case class.Spec.Proxy != nil:
+		return proxyBackend(BackendProxy)
+	}
+	return proxyBackend(BackendUnknown)
+}
+
+func proxyBackend(t BackendType) Backend {
+	return Backend{
+		Type: t, validateClass: (*findings).classProxy, validate: (*findings).onProxies,
+		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
+			d := BackendDescription{Programmed: "on every proxy that was live then"}
+			if class != nil && class.Spec.Proxy != nil {
+				d.Class = fmt.Sprintf("proxies of pool %s, addresses of %s", class.Spec.Proxy.Pool, strings.Join(class.Spec.AddressPools, ", "))
+			}
+			return d
+		},
+	}
+}
+
+// classProxy validates spec.proxy of a class.
+func (f *findings) classProxy(class *v1alpha1.LoadBalancerClass) {
+	switch p := class.Spec.Proxy; {
+	case p == nil:
+		f.refuse("spec", clusterv1.ReasonNotSupported, "only classes with spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly are supported: use one")
+	case p.Placement != "" && p.Placement != v1alpha1.PlacementEvery:
+		f.refuse("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet: use placement Every", p.Placement)
+	case p.ClientAddress != "" && p.ClientAddress != v1alpha1.ClientAddressKeep && p.ClientAddress != v1alpha1.ClientAddressHide:
+		f.without("spec.proxy.clientAddress", clusterv1.ReasonInvalid, "%q is unknown, clients' addresses are hidden: use Keep or Hide", p.ClientAddress)
+	}
+}
+
+// onProxies finds what our proxies serve without.
+func (f *findings) onProxies(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
+	s := &l.Spec
+	if d := s.SessionAffinityTimeout; s.SessionAffinity == clusterv1.SessionAffinityClientIP && d != nil && d.Duration != defaultAffinityTimeout {
+		f.without("spec.sessionAffinityTimeout", clusterv1.ReasonNotSupported, "affinity does not end by time, a client keeps its target until targets change: remove it")
+	}
+}
