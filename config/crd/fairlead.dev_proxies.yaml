@@ -120,6 +120,15 @@ spec:
             description: ProxyStatus is how far a proxy has come; docs/architecture.md
               says who may believe what.
             properties:
+              appliedResourceVersions:
+                additionalProperties:
+                  maxLength: 4096
+                  type: string
+                description: |-
+                  appliedResourceVersions maps each resource that the proxy watches to a resource version.
+                  Every change up to that version is applied, except those listed in the proxy's ProxyReports.
+                maxProperties: 32
+                type: object
               boot:
                 description: A fresh random value for each start of the process.
                 maxLength: 64
@@ -244,28 +253,6 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
-              through:
-                description: |-
-                  Through is the input vector of one Program whose Apply returned: for each
-                  resource that is built from, the resource version up to which all was
-                  applied, but for the exceptions in the proxy's ProxyReports.
-                properties:
-                  addresses:
-                    maxLength: 64
-                    type: string
-                  loadbalancerclasses:
-                    maxLength: 64
-                    type: string
-                  loadbalancers:
-                    maxLength: 64
-                    type: string
-                  targetgroups:
-                    maxLength: 64
-                    type: string
-                  tenants:
-                    maxLength: 64
-                    type: string
-                type: object
               version:
                 maxLength: 63
                 type: string

@@ -30,12 +30,12 @@ func ParseLease(annotations map[string]string) (Lease, error) {
 			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationSeq, err)
 		}
 	}
-	if s := annotations[v1alpha1.AnnotationThrough]; s != "" {
-		var t v1alpha1.Through
+	if s := annotations[v1alpha1.AnnotationAppliedResourceVersions]; s != "" {
+		var t v1alpha1.ResourceVersions
 		if err := json.Unmarshal([]byte(s), &t); err != nil {
-			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationThrough, err)
+			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationAppliedResourceVersions, err)
 		}
-		l.applied = ParseThrough(t)
+		l.applied = ParseVector(t)
 	}
 	return l, nil
 }
@@ -62,7 +62,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		Reported: p.Status.Boot != "" && p.Status.Phase == v1alpha1.ProxyServing,
 		Held:     p.Status.Held,
 		Epoch:    p.Status.Epoch, Thawed: p.Status.ThawedEpoch, OnMachine: p.Spec.MachineRef != nil,
-		Through: ParseThrough(p.Status.Through),
+		Through: ParseVector(p.Status.AppliedResourceVersions),
 		Reports: map[string]*v1alpha1.ProxyReport{},
 	}
 	for _, text := range p.Spec.Addresses {

@@ -1,6 +1,7 @@
 package ack
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -14,7 +15,7 @@ import (
 func serving(name string, change ...func(*Proxy)) *Proxy {
 	p := &Proxy{
 		Name: name, Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true,
-		Through: Vector{10, 10, 10, 10, 10}, Reports: map[string]*v1alpha1.ProxyReport{},
+		Through: Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, Reports: map[string]*v1alpha1.ProxyReport{},
 	}
 	for _, f := range change {
 		f(p)
@@ -25,7 +26,9 @@ func serving(name string, change ...func(*Proxy)) *Proxy {
 func silent(p *Proxy)   { p.Live = false }
 func out(p *Proxy)      { p.Out = true }
 func starting(p *Proxy) { p.Reported = false }
-func behind(p *Proxy)   { p.Through.LoadBalancers, p.Through.Addresses, p.Through.TargetGroups = 9, 9, 9 }
+func behind(p *Proxy) {
+	p.Through[LoadBalancers], p.Through[Addresses], p.Through[TargetGroups] = 9, 9, 9
+}
 func late(p *Proxy)     { p.Settled = false }
 func heldBack(p *Proxy) { p.Held = []string{"prod"} }
 
@@ -68,7 +71,7 @@ func TestProgrammed(t *testing.T) {
 		"refused":                         {proxies: []*Proxy{serving("a", refused), serving("b", refused)}, done: true, problems: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := JudgeProgrammed("prod", "web", Vector{10, 10, 10, 10, 10}, c.proxies)
+			got := JudgeProgrammed("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, c.proxies)
 			var waiting []string
 			for _, w := range got.Waiting {
 				waiting = append(waiting, w.Proxy)
@@ -86,12 +89,12 @@ func TestRefuses(t *testing.T) {
 	truncated := report(v1alpha1.ProxyReport{Truncated: true})
 	passing := func(p *Proxy) { p.Reported, p.Passing = false, true }
 	for _, change := range []func(*Proxy){silent, out, starting, behind, late, heldBack, unseen, frozen, truncated, passing} {
-		if got, known := serving("a", refused, change).Refuses("prod", "web", Vector{10, 10, 10, 10, 10}); known {
+		if got, known := serving("a", refused, change).Refuses("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}); known {
 			t.Errorf("%+v", got)
 		}
 	}
 	want := []Problem{{Protocol: "TCP", Port: 80}}
-	if got, known := serving("a", refused, thawed).Refuses("prod", "web", Vector{10, 10, 10, 10, 10}); !known || !slices.Equal(got, want) {
+	if got, known := serving("a", refused, thawed).Refuses("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}); !known || !slices.Equal(got, want) {
 		t.Errorf("%v %+v", known, got)
 	}
 }
@@ -269,8 +272,8 @@ func TestMoreIsNeededNeverLess(t *testing.T) {
 		p := serving(rapid.StringMatching(`[a-z]{1,3}`).Draw(t, "name"))
 		p.Live, p.Renewed, p.Reported = rapid.Bool().Draw(t, "live"), rapid.Bool().Draw(t, "renewed"), rapid.Bool().Draw(t, "reported")
 		p.Settled, p.Out = rapid.Bool().Draw(t, "settled"), rapid.Bool().Draw(t, "out")
-		p.Through.Addresses = Version(rapid.Uint64Range(0, 4).Draw(t, "addresses"))
-		p.Through.LoadBalancers = Version(rapid.Uint64Range(0, 4).Draw(t, "loadbalancers"))
+		p.Through[Addresses] = Version(rapid.Uint64Range(0, 4).Draw(t, "addresses"))
+		p.Through[LoadBalancers] = Version(rapid.Uint64Range(0, 4).Draw(t, "loadbalancers"))
 		if rapid.Bool().Draw(t, "gone") {
 			report(v1alpha1.ProxyReport{Addresses: []v1alpha1.ReportedAddress{{Name: "x", UID: "u", State: v1alpha1.ReportedGone}}})(p)
 		}
@@ -279,9 +282,9 @@ func TestMoreIsNeededNeverLess(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		proxies := rapid.SliceOfN(proxy, 0, 4).Draw(t, "proxies")
 		need := Vector{Addresses: Version(rapid.Uint64Range(0, 4).Draw(t, "need")), LoadBalancers: 2}
-		more := need
-		more.Addresses++
-		release := Release{Name: "x", UID: "u", Version: need.Addresses, Namespaces: []string{"prod"}}
+		more := maps.Clone(need)
+		more[Addresses]++
+		release := Release{Name: "x", UID: "u", Version: need[Addresses], Namespaces: []string{"prod"}}
 		judged := JudgeProgrammed("prod", "web", need, proxies)
 		if higher := JudgeProgrammed("prod", "web", more, proxies); higher.Done() && !judged.Done() {
 			t.Fatal("a higher need is met, a lower one isn't")
@@ -292,7 +295,7 @@ func TestMoreIsNeededNeverLess(t *testing.T) {
 		}
 		if len(JudgeReleased(release, proxies)) == 0 {
 			for _, p := range proxies {
-				if !p.Out && (p.Reports["prod"] == nil || p.Through.Addresses < release.Version) {
+				if !p.Out && (p.Reports["prod"] == nil || p.Through[Addresses] < release.Version) {
 					t.Fatalf("released, though %s said nothing of it", p.Name)
 				}
 			}
@@ -313,14 +316,14 @@ func TestMoreIsNeededNeverLess(t *testing.T) {
 }
 
 func TestVersions(t *testing.T) {
-	v := ParseThrough(v1alpha1.Through{LoadBalancers: "12", TargetGroups: "x"})
-	if v != (Vector{LoadBalancers: 12}) {
+	v := ParseVector(v1alpha1.ResourceVersions{LoadBalancers: "12", TargetGroups: "x"})
+	if !maps.Equal(v, Vector{LoadBalancers: 12}) {
 		t.Errorf("%+v", v)
 	}
 	if _, err := ParseVersion("-1"); err == nil {
 		t.Error("-1 is taken for a version")
 	}
-	if got := (Vector{1, 5, 0, 0, 0}).Max(Vector{2, 4, 0, 0, 1}); got != (Vector{2, 5, 0, 0, 1}) {
+	if got := (Vector{LoadBalancers: 1, TargetGroups: 5}).Max(Vector{LoadBalancers: 2, TargetGroups: 4, Tenants: 1}); !maps.Equal(got, Vector{LoadBalancers: 2, TargetGroups: 5, Tenants: 1}) {
 		t.Errorf("%+v", got)
 	}
 	if got := Names([]Waiting{{Proxy: "a", Why: "x"}, {Proxy: "b", Why: "x"}, {Proxy: "c", Why: "x"}, {Proxy: "d", Why: "x"}}); got != "a x; b x; c x; 1 more" {

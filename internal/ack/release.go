@@ -41,7 +41,7 @@ func (p *Proxy) holds(a Release) string {
 		return "serves on what it had, for the hub has changed"
 	case p.Unheard():
 		return "has yet to be heard of by this manager"
-	case p.Through.Addresses < a.Version:
+	case p.Through[Addresses] < a.Version:
 		return "has not applied the release yet"
 	}
 	for _, namespace := range a.Namespaces {
@@ -96,7 +96,7 @@ func (p *Proxy) keeps(m Removal) string {
 	if p.Unheard() {
 		return "has yet to be heard of by this manager"
 	}
-	if p.Through.TargetGroups < m.Version {
+	if p.Through[TargetGroups] < m.Version {
 		return "has not applied it yet"
 	}
 	if why := p.unproven(m.Namespace); why != "" {

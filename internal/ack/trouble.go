@@ -40,7 +40,7 @@ func (t *Trouble) None() bool { return len(t.Unseen)+len(t.Frozen) == 0 }
 func (p *Proxy) Unheard() bool { return p.Live && !p.Renewed }
 
 // Frozen says that the proxy serves on what it had before the hub changed, and not what the ledger says.
-func (p *Proxy) Frozen() bool { return p.HubChanged != "" && p.Through.Addresses == 0 }
+func (p *Proxy) Frozen() bool { return p.HubChanged != "" && p.Through[Addresses] == 0 }
 
 // FrozenText names frozen proxies, and says what to do about them.
 func FrozenText(frozen []*Proxy) string {

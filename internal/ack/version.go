@@ -3,6 +3,7 @@ package ack
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -45,33 +46,46 @@ func CheckVersions(versions ...string) error {
 	return nil
 }
 
-// Vector is a version of each resource that proxies build from.
-type Vector struct {
-	LoadBalancers, TargetGroups, Addresses, Classes, Tenants Version
-}
+// Keys of a Vector.
+const (
+	LoadBalancers = "loadbalancers"
+	TargetGroups  = "targetgroups"
+	Addresses     = "addresses"
+	Classes       = "loadbalancerclasses"
+	Tenants       = "tenants"
+)
 
-// ParseThrough reads what a proxy says. An entry that is no number counts as 0: it proves nothing.
-func ParseThrough(t v1alpha1.Through) Vector {
-	read := func(s string) Version {
-		v, err := ParseVersion(s)
-		if err != nil {
-			return 0
+// Vector maps plural resource names to versions. A missing entry is 0.
+// A Vector must not be modified once it is shared.
+type Vector map[string]Version
+
+// ParseVector parses the versions that a proxy reports. It omits entries that are not numbers.
+func ParseVector(versions v1alpha1.ResourceVersions) Vector {
+	out := make(Vector, len(versions))
+	for resource, s := range versions {
+		if v, err := ParseVersion(s); err == nil && v > 0 {
+			out[resource] = v
 		}
-		return v
 	}
-	return Vector{read(t.LoadBalancers), read(t.TargetGroups), read(t.Addresses), read(t.LoadBalancerClasses), read(t.Tenants)}
+	return out
 }
 
-// Reaches says whether v is at least need in each entry.
+// Reaches reports whether v is at least need for every resource in need.
 func (v Vector) Reaches(need Vector) bool {
-	return v.LoadBalancers >= need.LoadBalancers && v.TargetGroups >= need.TargetGroups && v.Addresses >= need.Addresses &&
-		v.Classes >= need.Classes && v.Tenants >= need.Tenants
+	for resource, version := range need {
+		if v[resource] < version {
+			return false
+		}
+	}
+	return true
 }
 
-// Max takes the newer of each entry.
+// Max returns a new Vector with the later version of each resource.
 func (v Vector) Max(o Vector) Vector {
-	return Vector{
-		max(v.LoadBalancers, o.LoadBalancers), max(v.TargetGroups, o.TargetGroups), max(v.Addresses, o.Addresses),
-		max(v.Classes, o.Classes), max(v.Tenants, o.Tenants),
+	out := make(Vector, len(v))
+	maps.Copy(out, v)
+	for resource, version := range o {
+		out[resource] = max(out[resource], version)
 	}
+	return out
 }

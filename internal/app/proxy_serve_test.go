@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -50,7 +51,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		if px.Status.Frontends != 1 {
 			return fmt.Errorf("%d frontends", px.Status.Frontends)
 		}
-		return reaches(px.Status.Through.Addresses, address.ResourceVersion)
+		return reaches(px.Status.AppliedResourceVersions[ack.Addresses], address.ResourceVersion)
 	})
 	lease := &coordinationv1.Lease{}
 	if err := h.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, lease); err != nil {
@@ -115,7 +116,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return errors.Join(reaches(px.Status.Through.TargetGroups, tg.ResourceVersion), reaches(px.Status.Reports, r.ResourceVersion))
+			return errors.Join(reaches(px.Status.AppliedResourceVersions[ack.TargetGroups], tg.ResourceVersion), reaches(px.Status.Reports, r.ResourceVersion))
 		}
 	}
 	poll.Eventually(t, soon, "the member to be reported as draining", member(v1alpha1.ReportedDraining, 1))

@@ -100,7 +100,7 @@ func hubRung(o *Objects, p *v1alpha1.Proxy) Rung {
 // appliedRung compares how far the proxy has come with what the hub has now.
 func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	r := Rung{Name: "applied", State: OK, Message: fmt.Sprintf("%s, up to version %d of LoadBalancers, %d of TargetGroups, %d of Addresses",
-		count(int(p.Status.Frontends), "frontend"), v.Through.LoadBalancers, v.Through.TargetGroups, v.Through.Addresses)}
+		count(int(p.Status.Frontends), "frontend"), v.Through[ack.LoadBalancers], v.Through[ack.TargetGroups], v.Through[ack.Addresses])}
 	newer := 0
 	behind := func(o metav1.Object, through ack.Version) {
 		if version, err := ack.ParseVersion(o.GetResourceVersion()); err == nil && version > through {
@@ -108,13 +108,13 @@ func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 		}
 	}
 	for _, l := range o.LoadBalancers {
-		behind(l, v.Through.LoadBalancers)
+		behind(l, v.Through[ack.LoadBalancers])
 	}
 	for _, g := range o.TargetGroups {
-		behind(g, v.Through.TargetGroups)
+		behind(g, v.Through[ack.TargetGroups])
 	}
 	for _, a := range o.Addresses {
-		behind(a, v.Through.Addresses)
+		behind(a, v.Through[ack.Addresses])
 	}
 	if newer > 0 {
 		r.State = Warning

@@ -7,6 +7,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -56,7 +57,7 @@ func (v *Overview) proxies(o *Objects) {
 		}
 		v.Proxies = append(v.Proxies, ProxyLine{
 			Name: x.Name, Pool: x.Pool, State: state, Text: text, Dataplane: p.Status.Dataplane, Frontends: p.Status.Frontends,
-			Through: p.Status.Through.LoadBalancers,
+			Through: p.Status.AppliedResourceVersions[ack.LoadBalancers],
 		})
 	}
 	if live == 0 {

@@ -178,10 +178,10 @@ func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, believed
 		return Evidence{State: OK, Text: v.Name + ": serves it, " + text}
 	}
 	version, err := ack.ParseVersion(l.ResourceVersion)
-	if err == nil && v.Through.LoadBalancers >= version {
-		return Evidence{State: OK, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %d", v.Name, v.Through.LoadBalancers, version)}
+	if err == nil && v.Through[ack.LoadBalancers] >= version {
+		return Evidence{State: OK, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %d", v.Name, v.Through[ack.LoadBalancers], version)}
 	}
-	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %s", v.Name, v.Through.LoadBalancers, l.ResourceVersion)}
+	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %s", v.Name, v.Through[ack.LoadBalancers], l.ResourceVersion)}
 }
 
 // against says who holds up the release of an address; empty: nobody that is visible.

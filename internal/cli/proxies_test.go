@@ -51,7 +51,7 @@ func TestReleaseCountsLeaseOnlyWithMatchingSequence(t *testing.T) {
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Seq: 2}}
 		o := &Objects{Leases: []*coordinationv1.Lease{{ObjectMeta: metav1.ObjectMeta{
 			Namespace: v1alpha1.SystemNamespace, Name: p.Name,
-			Annotations: map[string]string{v1alpha1.AnnotationBoot: "b", v1alpha1.AnnotationSeq: sequence, v1alpha1.AnnotationThrough: `{"addresses":"7"}`},
+			Annotations: map[string]string{v1alpha1.AnnotationBoot: "b", v1alpha1.AnnotationSeq: sequence, v1alpha1.AnnotationAppliedResourceVersions: `{"addresses":"7"}`},
 		}}}}
 		a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "7"}}
 		if got := releaseBlockers(o, a, view(o, p)); (len(got) > 0) != wantBlocked {

@@ -221,7 +221,7 @@ func (w *wiring) readLease(ctx context.Context, name string) (*coordinationv1.Le
 // settled says whether every proxy that may serve has applied the Addresses up to a version.
 func (w *wiring) settled(proxyPool string, addresses ack.Version) bool {
 	for _, p := range w.fleet.Pool(proxyPool) {
-		if !p.Out && (!p.Reported || p.Through.Addresses < addresses) {
+		if !p.Out && (!p.Reported || p.Through[ack.Addresses] < addresses) {
 			return false
 		}
 	}

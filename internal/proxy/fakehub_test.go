@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -226,7 +227,7 @@ func (h *fakeHub) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1a
 	out, err := h.update(px, func(o *v1alpha1.Proxy) {
 		o.Status = px.DeepCopy().Status
 		h.statuses++
-		h.journal.add("status %s", px.Status.Through.LoadBalancers)
+		h.journal.add("status %s", px.Status.AppliedResourceVersions[ack.LoadBalancers])
 		if h.dying {
 			lost, h.away, h.dying = true, true, false
 		}

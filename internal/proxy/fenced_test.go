@@ -56,7 +56,7 @@ func TestAFencedProxyServesNothingBeforeAReplacedHub(t *testing.T) {
 		w.set(f.class_)
 		settle(time.Second)
 		w.serves(ours[0])
-		if st := w.status(); st.HubUID != "another" || st.Through == (v1alpha1.Through{}) {
+		if st := w.status(); st.HubUID != "another" || len(st.AppliedResourceVersions) == 0 {
 			t.Errorf("status %+v", st)
 		}
 	})

@@ -1,23 +1,18 @@
 package proxy
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/types"
 )
-
-// fileFormat is the first word of a last-good file.
-const fileFormat = "fairlead-last-good/1"
 
 // compactAfter is how many bytes may be appended before the file is written anew.
 const compactAfter = 1 << 20
@@ -32,31 +27,17 @@ type FileHeader struct {
 	Boot     string    `json:"boot,omitempty"`
 }
 
-// fileLine is each further line: an object that is there, one that is gone, or
-// the end of a batch with the versions up to which all before it is everything.
-type fileLine struct {
-	Resource string          `json:"r,omitempty"`
-	Gone     *Key            `json:"gone,omitempty"`
-	Object   json.RawMessage `json:"o,omitempty"`
-	Through  *Versions       `json:"through,omitempty"`
-	// Memory stands beside Through.
-	Memory *Memory `json:"memory,omitempty"`
-}
-
 // LastGood is what a last-good file holds.
 type LastGood struct {
 	FileHeader
 	Memory  Memory
 	Through Versions
-	Objects [resources]map[Key]Object
+	Objects objects
 }
 
-// memory is the one that the file holds. That of an older program has it in its header only.
+// memory is the one that the file holds.
 func (g *LastGood) memory() Memory {
 	m := g.Memory
-	if m.HubUID == "" {
-		m.HubUID, m.ProxyUID = g.HubUID, g.ProxyUID
-	}
 	m.Through = g.Through
 	return m
 }
@@ -69,7 +50,7 @@ type file struct {
 	header  FileHeader
 	memory  Memory
 	through Versions
-	objects [resources]map[Key]Object
+	objects objects
 	// unremembered: memory is not written yet; turned: it says something else of what is frozen than the file.
 	unremembered, turned bool
 	// resumed: it holds what another process wrote.
@@ -87,11 +68,7 @@ type file struct {
 // newFile returns the file of that header's proxy in a directory. It is written anew at the first write.
 func newFile(dir string, h FileHeader) *file {
 	h.Format = fileFormat
-	f := &file{path: filepath.Join(dir, h.Proxy+".last-good"), header: h}
-	for r := range f.objects {
-		f.objects[r] = map[Key]Object{}
-	}
-	return f
+	return &file{path: filepath.Join(dir, h.Proxy+".last-good"), header: h, objects: noObjects()}
 }
 
 // resume has the next write keep what another process wrote.
@@ -146,12 +123,7 @@ func (f *file) write(changes []Change, through Versions, durable durability) err
 		return f.rewrite(through)
 	}
 	var b bytes.Buffer
-	for _, c := range changes {
-		if err := encodeChange(&b, c); err != nil {
-			return err
-		}
-	}
-	if err := encodeLine(&b, fileLine{Through: &through, Memory: &f.memory}); err != nil {
+	if _, err := encodeBatch(&b, slices.Values(changes), through, f.memory); err != nil {
 		return err
 	}
 	n, err := f.out.Write(b.Bytes())
@@ -170,14 +142,10 @@ func (f *file) write(changes []Change, through Versions, durable durability) err
 	return nil
 }
 
-// note takes changes in without writing them.
+// note records changes without writing them.
 func (f *file) note(changes []Change) {
 	for _, c := range changes {
-		if c.Object == nil {
-			delete(f.objects[c.Resource], c.Key)
-		} else {
-			f.objects[c.Resource][c.Key] = c.Object
-		}
+		f.objects.note(c)
 	}
 }
 
@@ -206,21 +174,8 @@ func (f *file) rewrite(through Versions) (err error) {
 		return err
 	}
 	f.out = out
-	w := &countingWriter{to: bufio.NewWriterSize(out, 1<<16)}
-	if err := encodeLine(w, f.header); err != nil {
-		return err
-	}
-	for r := range resources {
-		for k, o := range f.objects[r] {
-			if err := encodeChange(w, Change{r, k, o}); err != nil {
-				return err
-			}
-		}
-	}
-	if err := encodeLine(w, fileLine{Through: &through, Memory: &f.memory}); err != nil {
-		return err
-	}
-	if err := w.to.Flush(); err != nil {
+	size, err := encode(out, &LastGood{f.header, f.memory, through, f.objects})
+	if err != nil {
 		return err
 	}
 	if err := out.Sync(); err != nil {
@@ -235,7 +190,7 @@ func (f *file) rewrite(through Versions) (err error) {
 	if err := f.blankMark(); err != nil {
 		return err
 	}
-	f.size, f.appended, f.unremembered, f.turned, f.lacks = w.n, 0, false, false, false
+	f.size, f.appended, f.unremembered, f.turned, f.lacks = size, 0, false, false, false
 	return nil
 }
 
@@ -266,39 +221,6 @@ func syncDir(dir string) error {
 	return d.Sync()
 }
 
-type countingWriter struct {
-	to *bufio.Writer
-	n  int
-}
-
-func (w *countingWriter) Write(b []byte) (int, error) {
-	w.n += len(b)
-	return w.to.Write(b)
-}
-
-func encodeLine(w io.Writer, line any) error {
-	b, err := json.Marshal(line)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(append(b, '\n'))
-	return err
-}
-
-func encodeChange(w io.Writer, c Change) error {
-	line := fileLine{Resource: c.Resource.String()}
-	if c.Object == nil {
-		line.Gone = &c.Key
-		return encodeLine(w, line)
-	}
-	b, err := json.Marshal(c.Object)
-	if err != nil {
-		return fmt.Errorf("encoding %s %s/%s: %w", c.Resource, c.Key.Namespace, c.Key.Name, err)
-	}
-	line.Object = b
-	return encodeLine(w, line)
-}
-
 // ReadLastGood reads the last-good file of a proxy in a directory, and its mark; fs.ErrNotExist where there is no file.
 func ReadLastGood(dir, proxy string) (*LastGood, error) {
 	path := filepath.Join(dir, proxy+".last-good")
@@ -318,79 +240,4 @@ func ReadLastGood(dir, proxy string) (*LastGood, error) {
 		g.Memory = *m
 	}
 	return g, nil
-}
-
-// parseLastGood applies whole batches. A torn last batch is left out: it was
-// not synced, so nobody was told of it. Damage before a whole batch voids the file.
-func parseLastGood(b []byte) (*LastGood, error) {
-	g := &LastGood{}
-	for r := range g.Objects {
-		g.Objects[r] = map[Key]Object{}
-	}
-	first, rest, whole := bytes.Cut(b, []byte("\n"))
-	if !whole || json.Unmarshal(first, &g.FileHeader) != nil || g.Format != fileFormat {
-		return nil, fmt.Errorf("the first line is not that of a %s", fileFormat)
-	}
-	var batch []Change
-	var damaged error
-	n, batches := 1, 0
-	for len(rest) > 0 {
-		var line []byte
-		line, rest, whole = bytes.Cut(rest, []byte("\n"))
-		n++
-		if !whole {
-			break
-		}
-		c, end, err := decodeLine(line)
-		switch {
-		case err != nil:
-			damaged = fmt.Errorf("line %d: %w", n, err)
-		case end != nil && damaged != nil:
-			return nil, damaged
-		case end != nil:
-			for _, c := range batch {
-				if c.Object == nil {
-					delete(g.Objects[c.Resource], c.Key)
-				} else {
-					g.Objects[c.Resource][c.Key] = c.Object
-				}
-			}
-			g.Through, batch = *end.Through, nil
-			if end.Memory != nil {
-				g.Memory = *end.Memory
-			}
-			batches++
-		default:
-			batch = append(batch, c)
-		}
-	}
-	if batches == 0 {
-		return nil, errors.New("it holds no whole batch")
-	}
-	return g, nil
-}
-
-// decodeLine returns a change, or the line itself if it ends a batch.
-func decodeLine(b []byte) (Change, *fileLine, error) {
-	var line fileLine
-	if err := json.Unmarshal(b, &line); err != nil {
-		return Change{}, nil, err
-	}
-	if line.Through != nil {
-		return Change{}, &line, nil
-	}
-	for r := range resources {
-		if r.String() != line.Resource {
-			continue
-		}
-		if line.Gone != nil {
-			return Change{r, *line.Gone, nil}, nil, nil
-		}
-		o := r.newObject()
-		if err := json.Unmarshal(line.Object, o); err != nil {
-			return Change{}, nil, fmt.Errorf("decoding %s: %w", r, err)
-		}
-		return Change{r, keyOf(o), o}, nil, nil
-	}
-	return Change{}, nil, fmt.Errorf("unknown resource %q", line.Resource)
 }

@@ -2,10 +2,12 @@ package proxy
 
 import (
 	"bytes"
-	"errors"
+	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -36,13 +38,14 @@ func FuzzLastGoodFile(f *testing.F) {
 	text := lastGoodText(f)
 	f.Add(text, uint16(0))
 	f.Add(text, uint16(7))
-	f.Add(bytes.Replace(text, []byte(`"r":"addresses"`), []byte(`"r":"x"`), 1), uint16(0))
-	f.Add(append(text[:len(text):len(text)], `{"r":"tenants","o":null}`+"\n"+`{"through":["","","","",""]}`+"\n"...), uint16(1))
-	f.Add(append(text[:len(text):len(text)], `{"r":"tenants","o":{"metadata":{"name":"\ud800"}},"gone":{"Name":"x"}}`+"\n{}\n"...), uint16(0))
+	f.Add([]byte(`{"kind":"tenants","data":null}`), uint16(1))
+	f.Add([]byte(`{"kind":"tenants","data":{"metadata":{"name":"\ud800"}},"deleted":{"Name":"x"}}`+"\n{}"), uint16(0))
+	valid := text
 	f.Fuzz(func(t *testing.T, text []byte, torn uint16) {
-		g, err := parseLastGood(text)
-		if err == nil {
-			mustReadAgain(t, g)
+		for _, input := range [][]byte{text, appendBatch(valid, string(text), "{}")} {
+			if g, err := parseLastGood(input); err == nil {
+				mustReadAgain(t, g)
+			}
 		}
 		// What a batch's end doesn't follow was told nobody.
 		whole := text[:len(text)-min(int(torn), len(text))]
@@ -59,21 +62,31 @@ func FuzzLastGoodFile(f *testing.F) {
 
 func mustReadAgain(t *testing.T, g *LastGood) {
 	var text bytes.Buffer // a disk would take most of the time
-	errs := []error{encodeLine(&text, g.FileHeader)}
-	for r := range resources {
-		for k, o := range g.Objects[r] {
-			if keyOf(o) != k {
-				t.Fatalf("%s %v is filed as %v", r, keyOf(o), k)
-			}
-			errs = append(errs, encodeChange(&text, Change{r, k, o}))
+	for c := range g.Objects.All {
+		if keyOf(c.Object) != c.Key {
+			t.Fatalf("%s %v is stored as %v", c.Resource, keyOf(c.Object), c.Key)
 		}
 	}
-	errs = append(errs, encodeLine(&text, fileLine{Through: &g.Through, Memory: &g.Memory}))
-	if err := errors.Join(errs...); err != nil {
+	if _, err := encode(&text, g); err != nil {
 		t.Fatalf("what was read can't be written: %v", err)
 	}
 	again, err := parseLastGood(text.Bytes())
 	if err != nil || !reflect.DeepEqual(g, again) {
 		t.Fatalf("read %+v\nthen %+v, %v", g, again, err)
+	}
+}
+
+// appendBatch appends arbitrary records and a commit with a valid checksum.
+func appendBatch(text []byte, records, commit string) []byte {
+	sum := crc32.ChecksumIEEE([]byte(records + "\n" + commit))
+	return fmt.Appendf(slices.Clone(text), "%s\n"+`{"kind":"commit","data":%s,"crc32":%d}`+"\n", records, commit, sum)
+}
+
+func TestReaderSkipsUnknownKinds(t *testing.T) {
+	g, err := parseLastGood(appendBatch(lastGoodText(t),
+		`{"kind":"widgets","data":[1]}`+"\n"+`{"kind":"tenants","data":{"metadata":{"name":"shop"}}}`,
+		`{"versions":{"widgets":"8","tenants":"9"},"hub":{"hubUID":"h"}}`))
+	if err != nil || len(g.Objects[Tenants]) != 1 || len(g.Objects[Addresses]) != 1 || g.Through[Tenants] != "9" || g.Memory.HubUID != "h" {
+		t.Errorf("got %+v, %v", g, err)
 	}
 }

@@ -45,7 +45,7 @@ func TestServedFromTheFileWhileTheHubIsAway(t *testing.T) {
 		w.proxy.inbox.Replace(LoadBalancers, []Object{l2.DeepCopy()}, w.next())
 		settle(5 * time.Second)
 		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
-		if st := w.status(); st.Through != (v1alpha1.Through{}) || st.Phase != v1alpha1.ProxyStarting {
+		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Phase != v1alpha1.ProxyStarting {
 			t.Errorf("said %+v of what the file holds", st)
 		}
 		w.list(l2.DeepCopy(), a2.DeepCopy(), class())
@@ -90,8 +90,8 @@ func TestAnUnwritableFileHoldsUpWhatWouldBeReported(t *testing.T) {
 		w.list(l, a, class())
 		settle(10 * time.Second)
 		w.serves("192.0.2.1:80/TCP")
-		if st := w.status(); st.Through != (v1alpha1.Through{}) {
-			t.Errorf("said %+v without a file", st.Through)
+		if st := w.status(); len(st.AppliedResourceVersions) != 0 {
+			t.Errorf("said %+v without a file", st.AppliedResourceVersions)
 		}
 		if err := os.Remove(dir); err != nil {
 			t.Fatal(err)
@@ -115,8 +115,8 @@ func TestFileSurvivesATornTailAndNotDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(f.write([]Change{change(LoadBalancers, l), change(Addresses, a)}, Versions{"1", "1", "1", "1", "1"}, synced))
-	must(f.write([]Change{{LoadBalancers, keyOf(l), nil}}, Versions{"2", "1", "1", "1", "1"}, synced))
+	must(f.write([]Change{change(LoadBalancers, l), change(Addresses, a)}, Versions{LoadBalancers: "1"}, synced))
+	must(f.write([]Change{{LoadBalancers, keyOf(l), nil}}, Versions{LoadBalancers: "2"}, synced))
 	whole, err := os.ReadFile(f.path)
 	must(err)
 	g, err := parseLastGood(whole)
@@ -134,7 +134,7 @@ func TestFileSurvivesATornTailAndNotDamage(t *testing.T) {
 			t.Fatalf("torn at %d: through %s with %d LoadBalancers", n, g.Through[LoadBalancers], lbs)
 		}
 	}
-	damaged := bytes.Replace(whole, []byte(`"gone"`), []byte(`"gone`), 1)
+	damaged := bytes.Replace(whole, []byte(`"deleted"`), []byte(`"delated"`), 1)
 	if _, err := parseLastGood(damaged); err == nil {
 		t.Error("a file that lost a removal was taken")
 	}
@@ -148,7 +148,7 @@ func TestFileIsWrittenAnewWhenItGrows(t *testing.T) {
 	for i := range 5000 {
 		l := l.DeepCopy()
 		l.Labels = map[string]string{"i": fmt.Sprint(i)}
-		if err := f.write([]Change{{LoadBalancers, keyOf(l), l}}, Versions{fmt.Sprint(i + 1), "1", "1", "1", "1"}, buffered); err != nil {
+		if err := f.write([]Change{{LoadBalancers, keyOf(l), l}}, Versions{LoadBalancers: fmt.Sprint(i + 1)}, buffered); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -2,13 +2,14 @@ package proxy
 
 import (
 	"fmt"
+	"net/netip"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
-	"net/netip"
 )
 
 // refusing is a world in which web's only port is refused, and which says so.
@@ -120,7 +121,7 @@ func TestALostGoneIsSaidAgain(t *testing.T) {
 func TestAStatusThatSomebodyChangesIsWrittenAgain(t *testing.T) {
 	for name, change := range map[string]func(*v1alpha1.Proxy){
 		"emptied":  func(px *v1alpha1.Proxy) { px.Status = v1alpha1.ProxyStatus{} },
-		"moved on": func(px *v1alpha1.Proxy) { px.Status.Through.LoadBalancers = "999999" },
+		"moved on": func(px *v1alpha1.Proxy) { px.Status.AppliedResourceVersions[ack.LoadBalancers] = "999999" },
 		"unheld":   func(px *v1alpha1.Proxy) { px.Status.Reports = "" },
 		"replaced": func(px *v1alpha1.Proxy) { px.UID, px.Status = "another", v1alpha1.ProxyStatus{} },
 		"pool":     func(px *v1alpha1.Proxy) { px.Spec.Pool = "core" },

@@ -45,7 +45,7 @@ func TestNamespacesThatTheHubLacksAreNamed(t *testing.T) {
 			w.set(o)
 		}
 		settle(time.Second)
-		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || st.Through == (v1alpha1.Through{}) || len(elsewhere()) > 0 {
+		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || len(elsewhere()) > 0 {
 			t.Errorf("the ledger is whole: status %+v; elsewhere it reports %+v", st, elsewhere())
 		}
 		w.serves(ours...)

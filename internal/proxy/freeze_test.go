@@ -37,7 +37,7 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		w.set(f.apiAt)
 		settle(time.Second)
 		// The ledger has thawed. What is of no Tenant, and is gone, is held by it; the Tenants' agents are waited for.
-		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || st.Through == (v1alpha1.Through{}) || w.condition().Status != metav1.ConditionTrue {
+		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || w.condition().Status != metav1.ConditionTrue {
 			t.Fatalf("status %+v once the ledger has thawed", st)
 		}
 		w.serves(ours...)
@@ -192,7 +192,7 @@ func TestAReplacedHubFreezesWhatIsServed(t *testing.T) {
 		settle(time.Second)
 		w.list(f.all()...)
 		settle(time.Second)
-		if st := w.status(); st.Through == (v1alpha1.Through{}) || w.condition().Status == metav1.ConditionTrue {
+		if st := w.status(); len(st.AppliedResourceVersions) == 0 || w.condition().Status == metav1.ConditionTrue {
 			t.Errorf("status %+v before the first hub again", st)
 		}
 		w.serves(ours...)
@@ -233,8 +233,8 @@ func TestAnOwnProxyThatWasDeletedUnseenFreezes(t *testing.T) {
 				settle(time.Second)
 				w.serves(ours...)
 				if seen {
-					if c := w.condition(); c.Type != "" || w.status().Through == (v1alpha1.Through{}) {
-						t.Errorf("condition %+v, through %+v", c, w.status().Through)
+					if c := w.condition(); c.Type != "" || len(w.status().AppliedResourceVersions) == 0 {
+						t.Errorf("condition %+v, through %+v", c, w.status().AppliedResourceVersions)
 					}
 				}
 			})
@@ -352,7 +352,7 @@ func TestAProcessThatStartsBeforeAChangedHubIsFrozen(t *testing.T) {
 				w.list(append(f.all()[:8:8], tenant("shop", 1, 1), tenant("lab", 1, 1))...)
 				settle(time.Second)
 				w.serves(ours...)
-				if st := w.status(); st.Through == (v1alpha1.Through{}) || st.Epoch != 1 || st.ThawedEpoch != 1 || w.condition().Type != "" {
+				if st := w.status(); len(st.AppliedResourceVersions) == 0 || st.Epoch != 1 || st.ThawedEpoch != 1 || w.condition().Type != "" {
 					t.Errorf("status %+v", st)
 				}
 			})

@@ -78,7 +78,7 @@ func (w *world) condition() metav1.Condition {
 func (w *world) isFrozen(reason string) {
 	w.t.Helper()
 	st, c := w.status(), w.condition()
-	if c.Status != metav1.ConditionTrue || c.Reason != reason || st.Through != (v1alpha1.Through{}) || st.Boot != w.proxy.Boot() {
+	if c.Status != metav1.ConditionTrue || c.Reason != reason || len(st.AppliedResourceVersions) != 0 || st.Boot != w.proxy.Boot() {
 		w.t.Fatalf("wanted %s and nothing in through; status %+v", reason, st)
 	}
 }
@@ -86,7 +86,7 @@ func (w *world) isFrozen(reason string) {
 func (w *world) isThawed(epoch int64) {
 	w.t.Helper()
 	st, c := w.status(), w.condition()
-	if c.Status != metav1.ConditionFalse || st.Through == (v1alpha1.Through{}) || st.Epoch != epoch || st.ThawedEpoch != epoch || len(st.Held) > 0 {
+	if c.Status != metav1.ConditionFalse || len(st.AppliedResourceVersions) == 0 || st.Epoch != epoch || st.ThawedEpoch != epoch || len(st.Held) > 0 {
 		w.t.Fatalf("wanted HubChanged=False, through and epoch %d; status %+v", epoch, st)
 	}
 }

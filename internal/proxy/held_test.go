@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -28,7 +29,7 @@ func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 				last := fmt.Sprint(w.version)
 				settle(within)
 				w.reports("good", "n1 Gone 0")
-				if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.Through.TargetGroups != last {
+				if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] != last {
 					t.Errorf("status %+v, wanted [bad] held, and through %s", st, last)
 				}
 
@@ -39,7 +40,7 @@ func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 					w.set(good)
 					settle(time.Second)
 					w.reports("good", fmt.Sprintf("n%d Gone 0", i))
-					if got := w.status().Through.TargetGroups; got != fmt.Sprint(w.version) {
+					if got := w.status().AppliedResourceVersions[ack.TargetGroups]; got != fmt.Sprint(w.version) {
 						t.Fatalf("through %s after a second, wanted %d", got, w.version)
 					}
 				}
@@ -70,7 +71,7 @@ func TestAHubThatWasAwayHoldsNothing(t *testing.T) {
 		w.hub.comeBack()
 		settle(2500 * time.Millisecond)
 		w.reports("shop", "n1 Gone 0")
-		if st := w.status(); len(st.Held) != 0 || st.Through.TargetGroups != fmt.Sprint(w.version) {
+		if st := w.status(); len(st.Held) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)
 		}
 	})
@@ -89,7 +90,7 @@ func TestAHubThatHungHoldsNothingForLong(t *testing.T) {
 		w.foreign(func(h *fakeHub) { h.hung = false })
 		settle(10 * time.Second)
 		w.reports("shop", "n1 Gone 0")
-		if st := w.status(); len(st.Held) != 0 || st.Through.TargetGroups != fmt.Sprint(w.version) {
+		if st := w.status(); len(st.Held) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)
 		}
 	})
@@ -112,7 +113,7 @@ func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
 		l, a := loadBalancer("shop", "web", "192.0.2.1")
 		w.list(class(), l, a, targetGroup("shop", node(1, "")))
 		settle(time.Second)
-		if st := w.status(); !slices.Equal(st.Held, []string{"shop"}) || st.Through.LoadBalancers == "" {
+		if st := w.status(); !slices.Equal(st.Held, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status %+v, wanted [shop] held", st)
 		}
 		// It is tried again only where there is something else to say.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
 // Inbox collects what the watches deliver until the loop takes it. A list, and
@@ -85,7 +87,7 @@ func (in *Inbox) advance(r Resource, version string) {
 // Set takes an event that says that an object is there, in this form. The
 // Inbox owns o from now on.
 func (in *Inbox) Set(r Resource, o Object) {
-	b := batchOf(o)
+	b := batchOf(r, o)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.deliver(r, b)
@@ -102,7 +104,7 @@ func (in *Inbox) Delete(r Resource, k Key, version string) {
 // Replace takes a whole, consistent list: what is missing in it is gone. The
 // Inbox owns the objects from now on.
 func (in *Inbox) Replace(r Resource, objects []Object, version string) {
-	b := wholeOf(objects, version)
+	b := wholeOf(r, objects, version)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.replace(r, b)
@@ -129,16 +131,16 @@ func (in *Inbox) bookmark(r Resource, version string) {
 	in.deliver(r, batch{version: version})
 }
 
-func batchOf(o Object) batch {
+func batchOf(r Resource, o Object) batch {
 	version := o.GetResourceVersion()
-	strip(o)
+	strip(r, o)
 	return batch{objects: map[Key]Object{keyOf(o): o}, version: version}
 }
 
-func wholeOf(objects []Object, version string) batch {
+func wholeOf(r Resource, objects []Object, version string) batch {
 	b := batch{whole: true, objects: make(map[Key]Object, len(objects)), version: version}
 	for _, o := range objects {
-		strip(o)
+		strip(r, o)
 		b.objects[keyOf(o)] = o
 	}
 	return b
@@ -152,8 +154,8 @@ func (in *Inbox) takeIn(r Resource, b batch) {
 		case o != nil && old != nil && servedAlike(old, o):
 			in.events(r, "same")
 		case o != nil:
-			if in.frozen != nil {
-				in.memory.Heard = max(in.memory.Heard, epochsOf(o)[0])
+			if t, ok := o.(*v1alpha1.Tenant); ok && in.frozen != nil {
+				in.memory.Heard = max(in.memory.Heard, t.Status.HubEpoch)
 			}
 			in.events(r, "set")
 			in.known[r][k] = o
@@ -186,9 +188,11 @@ type store struct {
 	era      int
 }
 
-func (s store) Add(o any) error    { return s.Update(o) }
-func (s store) Resync() error      { return nil }
-func (s store) Update(o any) error { return s.with(o, func(o Object) { s.deliver(batchOf(o)) }) }
+func (s store) Add(o any) error { return s.Update(o) }
+func (s store) Resync() error   { return nil }
+func (s store) Update(o any) error {
+	return s.with(o, func(o Object) { s.deliver(batchOf(s.resource, o)) })
+}
 
 func (s store) Delete(o any) error {
 	return s.with(o, func(o Object) {
@@ -214,7 +218,7 @@ func (s store) Replace(list []any, version string) error {
 			return err
 		}
 	}
-	b := wholeOf(objects, version)
+	b := wholeOf(s.resource, objects, version)
 	s.in.during(s.era, func() { s.in.replace(s.resource, b) })
 	return nil
 }

@@ -164,7 +164,7 @@ func (l *lease) fill(to *coordinationv1.Lease, through string, seq int64) *coord
 	now := metav1.NowMicro()
 	to.ManagedFields = nil
 	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationBoot, l.boot)
-	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationThrough, through)
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationAppliedResourceVersions, through)
 	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationSeq, strconv.FormatInt(seq, 10))
 	if ptr.Deref(to.Spec.HolderIdentity, "") != l.boot {
 		to.Spec.AcquireTime = &now

@@ -260,7 +260,7 @@ func (w word) try(ctx context.Context) error {
 		px.ManagedFields = nil
 		st := &px.Status
 		st.Seq++
-		st.Phase, st.Through, st.Reports, st.Held, st.Frontends = v1alpha1.ProxyLeft, v1alpha1.Through{}, "", nil, 0
+		st.Phase, st.AppliedResourceVersions, st.Reports, st.Held, st.Frontends = v1alpha1.ProxyLeft, nil, "", nil, 0
 		setReady(st, metav1.ConditionFalse, ReasonLeft, "it has left, and serves nothing; start it again, or delete this Proxy")
 		if _, err := w.hub.UpdateProxyStatus(ctx, px); err != nil {
 			return fmt.Errorf("writing the status of Proxy %s: %w", w.name, err)

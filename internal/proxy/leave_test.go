@@ -111,7 +111,7 @@ func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
 		return phase == v1alpha1.ProxyStarting && reason == ReasonLeaving
 	})
 	s.hub.mu.Lock()
-	if through := s.hub.proxies["edge-1"].Status.Through; through != (v1alpha1.Through{}) {
+	if through := s.hub.proxies["edge-1"].Status.AppliedResourceVersions; len(through) != 0 {
 		t.Errorf("while it leaves it is through %+v", through)
 	}
 	s.hub.mu.Unlock()

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -38,7 +40,7 @@ func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
 		w.proxy.inbox.Replace(Tenants, nil, w.next())
 		settle(time.Millisecond)
 		w.serves("192.0.2.1:80/TCP")
-		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.Through.Tenants != "105" {
+		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[ack.Tenants] != "105" {
 			t.Errorf("status %+v", got)
 		}
 	})
@@ -116,7 +118,7 @@ func TestStatusWritesOfOthersCostNothing(t *testing.T) {
 			t.Errorf("%d applies and %d writes of status for nothing", now-applies, w.statuses()-statuses)
 		}
 		lease := w.hub.leases[Key{v1alpha1.SystemNamespace, "edge-1"}]
-		if got := lease.Annotations[v1alpha1.AnnotationThrough]; !strings.Contains(got, last) {
+		if got := lease.Annotations[v1alpha1.AnnotationAppliedResourceVersions]; !strings.Contains(got, last) {
 			t.Errorf("lease says %s, wanted the bookmark's version %s in it", got, last)
 		}
 	})
@@ -144,15 +146,15 @@ func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
 		defer w.stop()
 		w.list(class())
 		settle(time.Second)
-		through := w.status().Through
+		through := w.status().AppliedResourceVersions
 		w.dp.fail(1)
 		l, a := loadBalancer("shop", "web", "192.0.2.1")
 		w.set(l)
 		w.set(a)
 		settle(5 * time.Second)
 		st := w.status()
-		if st.Through != through {
-			t.Errorf("through moved to %+v though nothing was applied", st.Through)
+		if !maps.Equal(st.AppliedResourceVersions, through) {
+			t.Errorf("through moved to %+v though nothing was applied", st.AppliedResourceVersions)
 		}
 		if c := st.Conditions[0]; c.Status != metav1.ConditionFalse || c.Reason != ReasonApplyFailed {
 			t.Errorf("condition %+v", c)
@@ -160,7 +162,7 @@ func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
 		w.dp.fail(0)
 		settle(10 * time.Second) // twice the longest wait between two tries
 		w.serves("192.0.2.1:80/TCP")
-		if st := w.status(); st.Through == through || st.Conditions[0].Status != metav1.ConditionTrue {
+		if st := w.status(); maps.Equal(st.AppliedResourceVersions, through) || st.Conditions[0].Status != metav1.ConditionTrue {
 			t.Errorf("status after it works again: %+v", st)
 		}
 	})
@@ -190,7 +192,7 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 		}
 		settle(10 * time.Second)
 		w.serves(want...)
-		if st := w.status(); int(st.Frontends) != len(want) || st.Through.LoadBalancers == "" {
+		if st := w.status(); int(st.Frontends) != len(want) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status %+v, wanted %d frontends", st, len(want))
 		}
 		gone := 0
@@ -222,12 +224,12 @@ func TestFencedProxyServesNothing(t *testing.T) {
 		}
 		fence(&v1alpha1.Fence{By: "me", Reason: "burnt"})
 		w.serves()
-		if st := w.status(); st.Through != (v1alpha1.Through{}) || st.Frontends != 0 || st.Conditions[0].Reason != ReasonFenced {
+		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Frontends != 0 || st.Conditions[0].Reason != ReasonFenced {
 			t.Errorf("status of a fenced proxy: %+v", st)
 		}
 		fence(nil)
 		w.serves("192.0.2.1:80/TCP")
-		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != ReasonServing || st.Through.LoadBalancers == "" {
+		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != ReasonServing || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status after the fence was lifted: %+v", st)
 		}
 	})

@@ -206,13 +206,13 @@ func TestAProxyWithAFullDiskComesBackToItsFirstHub(t *testing.T) {
 		settle(time.Second)
 		w.list(f.all()...)
 		settle(15 * time.Second)
-		if st, c := w.status(), w.ready(); st.Seq <= seq || st.Through != (v1alpha1.Through{}) || c.Reason != ReasonFileFailed || w.condition().Status == "True" || !w.renewed() {
+		if st, c := w.status(), w.ready(); st.Seq <= seq || len(st.AppliedResourceVersions) != 0 || c.Reason != ReasonFileFailed || w.condition().Status == "True" || !w.renewed() {
 			t.Errorf("status %+v, lease renewed: %v", st, w.renewed())
 		}
 		back()
 		settle(5 * time.Second)
-		if st, c := w.status(), w.ready(); c.Reason != ReasonServing || st.Through == (v1alpha1.Through{}) {
-			t.Errorf("condition %+v, through %+v once it can be written", c, st.Through)
+		if st, c := w.status(), w.ready(); c.Reason != ReasonServing || len(st.AppliedResourceVersions) == 0 {
+			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
 		}
 	})
 }

@@ -18,6 +18,17 @@ func noObjects() (o objects) {
 	return o
 }
 
+// All yields every object as a Change.
+func (o *objects) All(yield func(Change) bool) {
+	for r := range resources {
+		for k, object := range o[r] {
+			if !yield(Change{r, k, object}) {
+				return
+			}
+		}
+	}
+}
+
 // note takes a change in.
 func (o *objects) note(c Change) {
 	if c.Object == nil {
@@ -94,9 +105,6 @@ func grants(o Object, pool string) []v1alpha1.Holder {
 	return a.Spec.Holders
 }
 
-// settles is the order in which changes are followed: what decides whether another is held comes first.
-var settles = [...]Resource{Addresses, LoadBalancers, TargetGroups, Classes, Tenants}
-
 // follow shows what the hub says, but for what is held. It returns what is shown otherwise now.
 func (p *picture) follow(changes []Change) []Change {
 	var out []Change
@@ -105,7 +113,7 @@ func (p *picture) follow(changes []Change) []Change {
 		p.show(c)
 		out = append(out, c)
 	}
-	for _, r := range settles {
+	for r := range resources {
 		for _, c := range changes {
 			switch {
 			case c.Resource != r:
@@ -127,18 +135,18 @@ func (p *picture) follow(changes []Change) []Change {
 // holds says that an object that is shown stays so, though the hub has it no more. In a healthy hub none does: finalizers
 // see to it that the ledger lets go of a LoadBalancer before it is gone, and that classes and Tenants are not in use.
 func (p *picture) holds(r Resource, k Key) bool {
-	switch r {
-	case LoadBalancers: // The ledger has the last word.
+	switch r.Retention() {
+	case RetainWhileAllocated: // The ledger has the last word.
 		return p.granted[k] > 0 && p.shown[r][k].GetDeletionTimestamp() == nil
-	case TargetGroups: // It goes with what sends to it.
+	case RetainWithLoadBalancers: // It goes with what sends to it.
 		return p.holdsIn(k.Namespace) || moves(p.shown[r][k]) && p.grantedIn[k.Namespace] > 0
-	case Classes:
+	case RetainWhileClassInUse:
 		for lb := range p.granted {
 			if l, ok := p.shown[LoadBalancers][lb].(*clusterv1.LoadBalancer); ok && (l.Spec.ClassName == k.Name || l.Spec.ClassName == "") {
 				return true
 			}
 		}
-	case Tenants: // Without it the namespace would be the hub operator's own, which may do more.
+	case RetainWhileTenantInUse: // Without it the namespace would be the hub operator's own, which may do more.
 		t := p.shown[r][k].(*v1alpha1.Tenant)
 		return p.grantedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
 	}

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,7 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -77,7 +78,7 @@ func TestDrainingMembersAreReportedUntilTheyAreNoTargetsAnyMore(t *testing.T) {
 		w.set(tg)
 		settle(100 * time.Millisecond)
 		w.reports("shop", "n2 Draining 4")
-		if st := w.status(); st.Reports != w.report("shop").ResourceVersion || st.Through.TargetGroups != fmt.Sprint(w.version) {
+		if st := w.status(); st.Reports != w.report("shop").ResourceVersion || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v does not cover the report", st)
 		}
 
@@ -138,8 +139,8 @@ func TestReleasingAddressIsGoneWhenItsLastConnectionEnded(t *testing.T) {
 		w.dp.observe(dataplane.Observation{})
 		settle(100 * time.Millisecond)
 		w.reports("shop", "192.0.2.1 Gone 0")
-		if st := w.status(); st.Through.Addresses != fmt.Sprint(w.version) {
-			t.Errorf("through addresses %s, wanted %d", st.Through.Addresses, w.version)
+		if st := w.status(); st.AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
+			t.Errorf("through addresses %s, wanted %d", st.AppliedResourceVersions[ack.Addresses], w.version)
 		}
 	})
 }
@@ -189,7 +190,7 @@ func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
 		w.set(a)
 		settle(time.Second)
 		got := w.journal.take()
-		if want := []string{"apply", "report shop", "status " + w.status().Through.LoadBalancers}; !slices.Equal(got, want) {
+		if want := []string{"apply", "report shop", "status " + w.status().AppliedResourceVersions[ack.LoadBalancers]}; !slices.Equal(got, want) {
 			t.Errorf("order %q, wanted %q", got, want)
 		}
 	})
@@ -206,7 +207,7 @@ func TestOneNamespaceThatTakesNoReportHoldsUpNobody(t *testing.T) {
 		w.list(class(), bad, ending, good)
 		settle(time.Second)
 		w.reports("good", "n1 Gone 0")
-		if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.Through.TargetGroups == "" {
+		if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] == "" {
 			t.Errorf("status %+v, wanted [bad] held", st)
 		}
 		w.hub.mu.Lock()

@@ -73,7 +73,7 @@ type reporter struct {
 
 // published is how far the proxy is through, and the seq of the status that belongs to it.
 type published struct {
-	through v1alpha1.Through
+	through v1alpha1.ResourceVersions
 	seq     int64
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	ack "fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
@@ -27,7 +26,8 @@ type Client struct {
 	name               string
 	parameters         runtime.ParameterCodec
 	core, coordination rest.Interface
-	fairlead, cluster  rest.Interface
+	fairlead           rest.Interface
+	groups             map[schema.GroupVersion]rest.Interface
 	watchErrors        func(resource string, err error)
 }
 
@@ -40,21 +40,21 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 		return nil, fmt.Errorf("making a client of the hub: %w", err)
 	}
 	codecs := serializer.NewCodecFactory(scheme).WithoutConversion()
-	for gv, to := range map[schema.GroupVersion]*rest.Interface{
-		corev1.SchemeGroupVersion:         &c.core,
-		coordinationv1.SchemeGroupVersion: &c.coordination,
-		v1alpha1.GroupVersion:             &c.fairlead,
-		clusterv1.GroupVersion:            &c.cluster,
-	} {
+	c.groups = map[schema.GroupVersion]rest.Interface{corev1.SchemeGroupVersion: nil, coordinationv1.SchemeGroupVersion: nil, v1alpha1.GroupVersion: nil}
+	for _, k := range kinds {
+		c.groups[k.groupVersion] = nil
+	}
+	for gv := range c.groups {
 		one := rest.CopyConfig(cfg)
 		one.GroupVersion, one.APIPath, one.NegotiatedSerializer = &gv, "/apis", codecs
 		if gv.Group == "" {
 			one.APIPath = "/api"
 		}
-		if *to, err = rest.RESTClientForConfigAndClient(one, http); err != nil {
+		if c.groups[gv], err = rest.RESTClientForConfigAndClient(one, http); err != nil {
 			return nil, fmt.Errorf("making a client of the hub for %s: %w", gv, err)
 		}
 	}
+	c.core, c.coordination, c.fairlead = c.groups[corev1.SchemeGroupVersion], c.groups[coordinationv1.SchemeGroupVersion], c.groups[v1alpha1.GroupVersion]
 	return c, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -109,8 +110,8 @@ func TestAFailingApplyIsNotTriedAtEachEvent(t *testing.T) {
 		}
 		w.dp.fail(0)
 		settle(6 * time.Second)
-		if st := w.status(); st.Through.LoadBalancers != fmt.Sprint(w.version) {
-			t.Errorf("through %+v after it works again, wanted %d", st.Through, w.version)
+		if st := w.status(); st.AppliedResourceVersions[ack.LoadBalancers] != fmt.Sprint(w.version) {
+			t.Errorf("through %+v after it works again, wanted %d", st.AppliedResourceVersions, w.version)
 		}
 	})
 }

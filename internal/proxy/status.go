@@ -126,7 +126,7 @@ func (r *reporter) register(ctx context.Context) error {
 		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnsure)
 	}
 	r.hubUID, r.status.object, r.status.registered = uid, px, time.Now()
-	r.publish(v1alpha1.Through{})
+	r.publish(nil)
 	r.spoken.Store(int64(r.era))
 	r.status.urgent = r.state != nil && r.state.FromHub
 	r.reports.reread = true
@@ -215,7 +215,7 @@ func (r *reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 	switch {
 	case !s.urgent && s.lazySince.IsZero():
 		// Nothing but versions moved: the Lease repeats them.
-		r.publish(next.Through)
+		r.publish(next.AppliedResourceVersions)
 		return r.otherAgain(), nil
 	case due.After(now):
 		return earlier(due, r.otherAgain()), nil
@@ -238,7 +238,7 @@ func (r *reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 				s.claimAt = now.Add(s.claimPause)
 			}
 			r.reports.unsaid, r.reports.proved = false, false
-			r.publish(next.Through)
+			r.publish(next.AppliedResourceVersions)
 			r.own.during(r.era, func() { r.own.set(px, px.ResourceVersion) })
 			r.o.Metrics.write("written", "status")
 			r.o.Metrics.through(r.state.Versions)
@@ -282,41 +282,44 @@ func (r *reporter) otherAgain() time.Time {
 	return r.status.otherAt.Add(othersFor + time.Second)
 }
 
-func (r *reporter) publish(t v1alpha1.Through) {
+func (r *reporter) publish(t v1alpha1.ResourceVersions) {
+	if t == nil {
+		t = v1alpha1.ResourceVersions{} // Encoded as {}, not null.
+	}
 	r.published.Store(&published{t, r.status.object.Status.Seq})
 }
 
 // statusNow is what status is to say.
 func (r *reporter) statusNow() v1alpha1.ProxyStatus {
 	st := v1alpha1.ProxyStatus{
-		Boot:        r.boot,
-		HubUID:      r.hubUID,
-		Version:     cut(r.o.Version, 63),
-		Dataplane:   r.o.Dataplane.Name(),
-		Phase:       v1alpha1.ProxyServing,
-		Epoch:       r.epoch(),
-		ThawedEpoch: r.inbox.Memory().Thawed,
-		Through:     r.state.Versions.Through(),
-		Reports:     r.reports.version,
-		Held:        r.reports.heldNames(r.frozen()),
-		Frontends:   int32(r.state.frontends()),
-		Conditions:  slices.Clone(r.status.object.Status.Conditions),
+		Boot:                    r.boot,
+		HubUID:                  r.hubUID,
+		Version:                 cut(r.o.Version, 63),
+		Dataplane:               r.o.Dataplane.Name(),
+		Phase:                   v1alpha1.ProxyServing,
+		Epoch:                   r.epoch(),
+		ThawedEpoch:             r.inbox.Memory().Thawed,
+		AppliedResourceVersions: r.state.Versions.ByName(),
+		Reports:                 r.reports.version,
+		Held:                    r.reports.heldNames(r.frozen()),
+		Frontends:               int32(r.state.frontends()),
+		Conditions:              slices.Clone(r.status.object.Status.Conditions),
 	}
 	if r.state.Era != r.era {
-		st.Through = v1alpha1.Through{} // It is of another hub.
+		st.AppliedResourceVersions = nil // It is of another hub.
 	}
 	if len(st.Held) > maxHeld {
 		// More than can be named: this proxy proves nothing at all.
-		st.Held, st.Through = st.Held[:maxHeld], v1alpha1.Through{}
+		st.Held, st.AppliedResourceVersions = st.Held[:maxHeld], nil
 	}
 	switch {
 	case r.state.Leaving:
 		// Nobody is to wait for it before he publishes, and nobody may take it for gone.
-		st.Phase, st.Through = v1alpha1.ProxyStarting, v1alpha1.Through{}
+		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
 		setReady(&st, metav1.ConditionFalse, ReasonLeaving, "it leaves: it serves nothing new, and what is open ends, or is cut")
 	case r.state.Fence != nil:
 		// What it is through says that it serves, which it does not.
-		st.Through = v1alpha1.Through{}
+		st.AppliedResourceVersions = nil
 		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("fenced by %s (%s): it serves nothing until spec.fenced is taken out", r.state.Fence.By, r.state.Fence.Reason))
 	case r.fileFails != nil:
 		r.setFileFailed(&st)
@@ -437,7 +440,7 @@ func (r *reporter) sayFileFailed(ctx context.Context, era int) error {
 		return nil // The hub has become another since.
 	}
 	s.object = px
-	through := px.Status.Through
+	through := px.Status.AppliedResourceVersions
 	if p := r.published.Load(); p != nil {
 		through = p.through // The Lease repeats it still.
 	}

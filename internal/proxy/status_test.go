@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -29,8 +30,8 @@ func TestThroughIsWrittenAtOnceThenLessAndLessOften(t *testing.T) {
 			before := w.statuses()
 			one(i)
 			settle(time.Millisecond)
-			if w.statuses() != before+1 || w.status().Through.Addresses != fmt.Sprint(w.version) {
-				t.Errorf("%d writes, through %+v at once", w.statuses()-before, w.status().Through)
+			if w.statuses() != before+1 || w.status().AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
+				t.Errorf("%d writes, through %+v at once", w.statuses()-before, w.status().AppliedResourceVersions)
 			}
 		}
 		atOnce(1)
@@ -44,7 +45,7 @@ func TestThroughIsWrittenAtOnceThenLessAndLessOften(t *testing.T) {
 			t.Errorf("%d writes of status in two seconds of changes", n)
 		}
 		settle(statusMost)
-		if got := w.status().Through.Addresses; got != fmt.Sprint(w.version) {
+		if got := w.status().AppliedResourceVersions[ack.Addresses]; got != fmt.Sprint(w.version) {
 			t.Errorf("through %s at last, wanted %d", got, w.version)
 		}
 		settle(2 * time.Second)
@@ -140,7 +141,7 @@ func TestHubAwayAndBack(t *testing.T) {
 		w.serves("192.0.2.1:80/TCP")
 		w.hub.comeBack()
 		settle(2 * time.Second)
-		if st := w.status(); st.Frontends != 1 || st.Through.Addresses != fmt.Sprint(w.version) {
+		if st := w.status(); st.Frontends != 1 || st.AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
 			t.Errorf("two seconds after the hub came back: %+v", st)
 		}
 	})
@@ -163,8 +164,8 @@ func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 		ready := func() metav1.Condition {
 			return *meta.FindStatusCondition(w.status().Conditions, v1alpha1.ConditionReady)
 		}
-		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != ReasonFileFailed || !strings.Contains(c.Message, "not a directory") || st.Through != (v1alpha1.Through{}) {
-			t.Errorf("condition %+v, through %+v", c, st.Through)
+		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != ReasonFileFailed || !strings.Contains(c.Message, "not a directory") || len(st.AppliedResourceVersions) != 0 {
+			t.Errorf("condition %+v, through %+v", c, st.AppliedResourceVersions)
 		}
 		before := w.statuses()
 		settle(time.Minute)
@@ -175,8 +176,8 @@ func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 			t.Fatal(err)
 		}
 		settle(5 * time.Second)
-		if st, c := w.status(), ready(); c.Reason != ReasonServing || st.Through == (v1alpha1.Through{}) {
-			t.Errorf("condition %+v, through %+v once it can be written", c, st.Through)
+		if st, c := w.status(), ready(); c.Reason != ReasonServing || len(st.AppliedResourceVersions) == 0 {
+			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
 		}
 	})
 }
@@ -227,8 +228,8 @@ func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 		w.serves(ours...)
 		back()
 		settle(5 * time.Second)
-		if st, c := w.status(), w.ready(); c.Reason != ReasonServing || st.Through == (v1alpha1.Through{}) {
-			t.Errorf("condition %+v, through %+v once it can be written", c, st.Through)
+		if st, c := w.status(), w.ready(); c.Reason != ReasonServing || len(st.AppliedResourceVersions) == 0 {
+			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
 		}
 	})
 }

@@ -25,17 +25,17 @@ type disputed struct {
 
 // thaws says that an object follows the hub again.
 func (p *picture) thaws(r Resource, k Key) bool {
-	switch r {
-	case Addresses:
+	switch r.ResyncScope() {
+	case ResyncByAddress:
 		return len(p.addresses[k]) == 0 && len(p.more[k]) == 0
-	case LoadBalancers, TargetGroups:
+	case ResyncByNamespace:
 		return p.thawed[k.Namespace] || p.ledger && !p.still[k.Namespace]
-	case Classes:
+	case ResyncByClass:
 		return !p.stillOf(k.Name)
-	case Tenants:
+	case ResyncByTenant:
 		return !p.stillUnder(p.heard[r][k]) && !p.stillUnder(p.shown[r][k])
 	}
-	return true
+	return false
 }
 
 // stillUnder says that the namespace of a Tenant has not thawed; o may be nil.
@@ -60,7 +60,10 @@ func (p *picture) thaw(changes []Change) (out []Change) {
 	if p.still == nil {
 		p.still, p.thawed = map[string]bool{}, map[string]bool{}
 		p.disputed = disputed{addresses: map[Key][]string{}, within: map[string]map[Key][]v1alpha1.ServedAddress{}, more: map[Key][]string{}, moreIn: map[string]int{}}
-		for _, r := range []Resource{LoadBalancers, TargetGroups} {
+		for r := range resources {
+			if r.ResyncScope() != ResyncByNamespace {
+				continue
+			}
 			for k := range p.shown[r] {
 				p.still[k.Namespace] = true
 			}

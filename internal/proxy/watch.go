@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/rest"
@@ -28,11 +28,8 @@ func reconnect() *wait.Backoff {
 // another one, everything is listed anew.
 func (c *Client) Watch(ctx context.Context, in *Inbox, own *Own) {
 	var all sync.WaitGroup
-	each := func(resource, fields string, of runtime.Object, into func(era int) cache.ReflectorStore, opened, lost func()) {
-		lw := &listWatch{client: c.fairlead, parameters: c.parameters, resource: resource, fields: fields, list: listOf(of), opened: opened, lost: lost}
-		if resource == LoadBalancers.String() {
-			lw.client = c.cluster
-		}
+	each := func(gv schema.GroupVersion, resource, fields string, of, list runtime.Object, into func(era int) cache.ReflectorStore, opened, lost func()) {
+		lw := &listWatch{client: c.groups[gv], parameters: c.parameters, resource: resource, fields: fields, list: list.DeepCopyObject, opened: opened, lost: lost}
 		all.Go(func() {
 			for ctx.Err() == nil {
 				era, cancel := context.WithCancel(ctx)
@@ -50,11 +47,11 @@ func (c *Client) Watch(ctx context.Context, in *Inbox, own *Own) {
 		})
 	}
 	for r := range resources {
-		each(r.String(), "", r.newObject(), func(era int) cache.ReflectorStore { return store{in, r, era} }, func() { in.Opened(r) }, func() { in.Lost(r) })
+		each(kinds[r].groupVersion, r.String(), "", r.New(), kinds[r].list, func(era int) cache.ReflectorStore { return store{in, r, era} }, func() { in.Opened(r) }, func() { in.Lost(r) })
 	}
 	named := "metadata.name=" + c.name
-	each("proxies", named, &v1alpha1.Proxy{}, func(era int) cache.ReflectorStore { return ownStore{own, era} }, func() { in.Opened(OwnProxy) }, func() { in.Lost(OwnProxy) })
-	each("proxyreports", named, &v1alpha1.ProxyReport{}, func(era int) cache.ReflectorStore { return reportStore{own, era} }, func() {}, func() {})
+	each(v1alpha1.GroupVersion, "proxies", named, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, func(era int) cache.ReflectorStore { return ownStore{own, era} }, func() { in.Opened(OwnProxy) }, func() { in.Lost(OwnProxy) })
+	each(v1alpha1.GroupVersion, "proxyreports", named, &v1alpha1.ProxyReport{}, &v1alpha1.ProxyReportList{}, func(era int) cache.ReflectorStore { return reportStore{own, era} }, func() {}, func() {})
 	all.Wait()
 }
 
@@ -72,24 +69,6 @@ func (c *Client) reflect(ctx context.Context, lw *listWatch, of runtime.Object, 
 		case <-time.After(pause()):
 		}
 	}
-}
-
-func listOf(o runtime.Object) func() runtime.Object {
-	switch o.(type) {
-	case *clusterv1.LoadBalancer:
-		return func() runtime.Object { return &clusterv1.LoadBalancerList{} }
-	case *v1alpha1.TargetGroup:
-		return func() runtime.Object { return &v1alpha1.TargetGroupList{} }
-	case *v1alpha1.Address:
-		return func() runtime.Object { return &v1alpha1.AddressList{} }
-	case *v1alpha1.LoadBalancerClass:
-		return func() runtime.Object { return &v1alpha1.LoadBalancerClassList{} }
-	case *v1alpha1.Tenant:
-		return func() runtime.Object { return &v1alpha1.TenantList{} }
-	case *v1alpha1.ProxyReport:
-		return func() runtime.Object { return &v1alpha1.ProxyReportList{} }
-	}
-	return func() runtime.Object { return &v1alpha1.ProxyList{} }
 }
 
 // listWatch is a cache.ListerWatcherWithContext whose lists are consistent:

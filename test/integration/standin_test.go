@@ -3,12 +3,14 @@ package integration_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/test/framework/poll"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -229,18 +231,18 @@ func (s *standin) apply(ctx context.Context) error {
 	}
 	next := v1alpha1.ProxyStatus{
 		Boot: s.boot, Seq: p.Status.Seq, Phase: v1alpha1.ProxyServing, Reports: reports,
-		Through: v1alpha1.Through{
-			LoadBalancers: lbs.ResourceVersion, TargetGroups: groups.ResourceVersion, Addresses: addresses.ResourceVersion,
-			LoadBalancerClasses: classes.ResourceVersion, Tenants: tenants.ResourceVersion,
+		AppliedResourceVersions: v1alpha1.ResourceVersions{
+			ack.LoadBalancers: lbs.ResourceVersion, ack.TargetGroups: groups.ResourceVersion, ack.Addresses: addresses.ResourceVersion,
+			ack.Classes: classes.ResourceVersion, ack.Tenants: tenants.ResourceVersion,
 		},
 	}
 	next.Epoch, next.ThawedEpoch = s.epoch, s.epoch
 	if s.changed != "" {
-		next.Through = v1alpha1.Through{}
+		next.AppliedResourceVersions = nil
 		meta.SetStatusCondition(&next.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.changed})
 	}
 	wasChanged := meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionHubChanged)
-	if wasChanged == (s.changed != "") && next.Through == p.Status.Through && next.Reports == p.Status.Reports && p.Status.Boot == s.boot {
+	if wasChanged == (s.changed != "") && maps.Equal(next.AppliedResourceVersions, p.Status.AppliedResourceVersions) && next.Reports == p.Status.Reports && p.Status.Boot == s.boot {
 		return nil
 	}
 	next.Seq++

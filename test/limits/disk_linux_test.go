@@ -110,8 +110,8 @@ func TestFullDisk(t *testing.T) {
 			return err
 		}
 		c := meta.FindStatusCondition(px.Status.Conditions, v1alpha1.ConditionReady)
-		if c == nil || c.Reason != "FileFailed" || !strings.Contains(c.Message, "no space left on device") || px.Status.Through == (v1alpha1.Through{}) {
-			return fmt.Errorf("it says %+v, and through %+v", c, px.Status.Through)
+		if c == nil || c.Reason != "FileFailed" || !strings.Contains(c.Message, "no space left on device") || len(px.Status.AppliedResourceVersions) == 0 {
+			return fmt.Errorf("it says %+v, and through %+v", c, px.Status.AppliedResourceVersions)
 		}
 		return nil
 	})

@@ -23,7 +23,7 @@ func (w *World) speaker(name, boot string) *host {
 func (w *World) judgeStatus(px *v1alpha1.Proxy) {
 	if h := w.speaker(px.Name, px.Status.Boot); h != nil {
 		h.spoke = w.incarnation
-		w.judgeThrough(h, px.Status.Through)
+		w.judgeThrough(h, px.Status.AppliedResourceVersions)
 	}
 }
 
@@ -36,8 +36,8 @@ func (w *World) judgeRenewal(l *coordinationv1.Lease) {
 	if px := w.proxyOf(h); px != nil && px.Status.Boot == h.boot && h.spoke != w.incarnation && h.link.up != [kinds]bool{} {
 		w.broken("%s renews its Lease in a hub that has an older status of it", h.name)
 	}
-	var t v1alpha1.Through
-	if err := json.Unmarshal([]byte(l.Annotations[v1alpha1.AnnotationThrough]), &t); err != nil {
+	var t v1alpha1.ResourceVersions
+	if err := json.Unmarshal([]byte(l.Annotations[v1alpha1.AnnotationAppliedResourceVersions]), &t); err != nil {
 		w.broken("%s can't be understood: %v", h.name, err)
 		return
 	}
@@ -45,13 +45,12 @@ func (w *World) judgeRenewal(l *coordinationv1.Lease) {
 }
 
 // judgeThrough finds a version that the present hub hasn't told to whom claims to be through it.
-func (w *World) judgeThrough(h *host, t v1alpha1.Through) {
+func (w *World) judgeThrough(h *host, t v1alpha1.ResourceVersions) {
 	if w.change != nil && w.change.mixed[h.boot] {
 		return
 	}
-	for k, text := range map[kind]string{
-		loadBalancers: t.LoadBalancers, targetGroups: t.TargetGroups, addresses: t.Addresses, classes: t.LoadBalancerClasses, tenants: t.Tenants,
-	} {
+	for _, k := range h.link.kinds {
+		text := t[k.String()]
 		v, err := strconv.ParseInt(text, 10, 64)
 		switch {
 		case text == "":

@@ -120,7 +120,7 @@ func (m *manager) settled(pool string, v ack.Version) bool {
 		return true
 	}
 	for _, p := range m.fleet.Pool(pool) {
-		if !p.Out && (!p.Reported || p.Through.Addresses < v) {
+		if !p.Out && (!p.Reported || p.Through[ack.Addresses] < v) {
 			return false
 		}
 	}

@@ -3,6 +3,7 @@ package simulation
 import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -118,7 +119,7 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 		case *v1alpha1.Proxy:
 			m.fleet.SetProxy(m.heardOf(o))
 			m.heard.known[o.Name] = true
-			m.heard.frozen[o.Name] = o.Spec.Fenced == nil && hubChanged(o) && o.Status.Through.Addresses == ""
+			m.heard.frozen[o.Name] = o.Spec.Fenced == nil && hubChanged(o) && o.Status.AppliedResourceVersions[ack.Addresses] == ""
 			m.heard.serving[o.Name] = o.Status.Phase == v1alpha1.ProxyServing
 		case *coordinationv1.Lease:
 			switch {

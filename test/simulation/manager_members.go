@@ -47,7 +47,7 @@ func (m *manager) asked(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Pr
 	if m.w.has(OldWordCounts) {
 		for i, p := range all {
 			forged := *p
-			forged.Through.TargetGroups = math.MaxInt64
+			forged.Through = forged.Through.Max(ack.Vector{ack.TargetGroups: math.MaxInt64})
 			all[i] = &forged
 		}
 	}

@@ -33,7 +33,7 @@ func (h *host) renew() bool {
 		l = h.lease.DeepCopy()
 	}
 	l.Spec.RenewTime = &metav1.MicroTime{Time: now}
-	l.Annotations = map[string]string{v1alpha1.AnnotationBoot: h.boot, v1alpha1.AnnotationThrough: h.published, v1alpha1.AnnotationSeq: strconv.FormatInt(h.seq, 10)}
+	l.Annotations = map[string]string{v1alpha1.AnnotationBoot: h.boot, v1alpha1.AnnotationAppliedResourceVersions: h.published, v1alpha1.AnnotationSeq: strconv.FormatInt(h.seq, 10)}
 	for range 3 {
 		var o client.Object
 		var err error

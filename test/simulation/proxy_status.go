@@ -14,7 +14,7 @@ import (
 func (h *host) statusNow() v1alpha1.ProxyStatus {
 	t := h.told.wanted
 	next := v1alpha1.ProxyStatus{
-		Boot: h.boot, Seq: h.object.Status.Seq, HubUID: h.object.Status.HubUID, Phase: v1alpha1.ProxyServing, Through: t.Versions.Through(),
+		Boot: h.boot, Seq: h.object.Status.Seq, HubUID: h.object.Status.HubUID, Phase: v1alpha1.ProxyServing, AppliedResourceVersions: t.Versions.ByName(),
 		Epoch: t.Epoch, ThawedEpoch: h.view.Inbox.Memory().Thawed, Held: h.heldNames(), Frontends: int32(len(t.Program.Listeners)),
 		Conditions: slices.Clone(h.object.Status.Conditions),
 	}
@@ -30,10 +30,10 @@ func (h *host) statusNow() v1alpha1.ProxyStatus {
 		next.Epoch = h.view.Inbox.Memory().Epoch
 	}
 	switch {
-	case h.w.has(ThroughKept) && next.Through == (v1alpha1.Through{}):
-		next.Through = h.object.Status.Through
+	case h.w.has(ThroughKept) && len(next.AppliedResourceVersions) == 0:
+		next.AppliedResourceVersions = h.object.Status.AppliedResourceVersions
 	case t.Era != h.era:
-		next.Through = v1alpha1.Through{}
+		next.AppliedResourceVersions = nil
 	}
 	h.sayHubChanged(&next)
 	return next
@@ -43,9 +43,9 @@ func (h *host) writeStatus() bool {
 	px, next := h.object.DeepCopy(), h.statusNow()
 	// Nothing but versions moved: the Lease repeats them.
 	quiet := px.Status
-	quiet.Through = next.Through
+	quiet.AppliedResourceVersions = next.AppliedResourceVersions
 	if equality.Semantic.DeepEqual(quiet, next) && !h.changed {
-		h.publish(next.Through)
+		h.publish(next.AppliedResourceVersions)
 		return true
 	}
 	h.top++
@@ -59,7 +59,7 @@ func (h *host) writeStatus() bool {
 	h.object = o.(*v1alpha1.Proxy)
 	h.view.Inbox.Wrote(h.era, h.object.Status.HubUID, h.object.UID, h.object.Status.Seq)
 	h.changed = h.posted != nil && len(h.posted.wanted.Changes) > 0
-	h.publish(next.Through)
+	h.publish(next.AppliedResourceVersions)
 	return true
 }
 
@@ -88,7 +88,7 @@ func (h *host) failed(px *v1alpha1.Proxy, err error) {
 	}
 }
 
-func (h *host) publish(t v1alpha1.Through) {
+func (h *host) publish(t v1alpha1.ResourceVersions) {
 	b, err := json.Marshal(t)
 	if err != nil {
 		panic(err)

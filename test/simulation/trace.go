@@ -39,7 +39,7 @@ func (w *World) tell(k kind, old, now client.Object) {
 	case *v1alpha1.Address:
 		w.trace("Address %s %s %s %v", o.Name, o.UID, o.Spec.Phase, o.Spec.Holders)
 	case *v1alpha1.Proxy:
-		w.trace("Proxy %s %s %s through %v reports %s held %v fenced %v hub changed %v epoch %d seq %d", o.Name, o.Status.Boot, o.Status.Phase, o.Status.Through, o.Status.Reports, o.Status.Held, o.Spec.Fenced != nil, hubChanged(o), o.Status.Epoch, o.Status.Seq)
+		w.trace("Proxy %s %s %s through %v reports %s held %v fenced %v hub changed %v epoch %d seq %d", o.Name, o.Status.Boot, o.Status.Phase, o.Status.AppliedResourceVersions, o.Status.Reports, o.Status.Held, o.Spec.Fenced != nil, hubChanged(o), o.Status.Epoch, o.Status.Seq)
 	case *v1alpha1.ProxyReport:
 		w.trace("Report %s/%s %s refused %d addresses %v members %v serves %v %v", o.Namespace, o.Name, o.Boot, len(o.Refused), o.Addresses, o.Members, o.Serves, o.ServesMissing)
 	case *v1alpha1.TargetGroup:
@@ -47,7 +47,7 @@ func (w *World) tell(k kind, old, now client.Object) {
 	case *unstructured.Unstructured:
 		w.trace("%s %s %s deleting %v labels %v annotations %v status %v", k, o.GetName(), o.GetUID(), o.GetDeletionTimestamp() != nil, o.GetLabels(), o.GetAnnotations(), o.Object["status"])
 	case *coordinationv1.Lease:
-		w.trace("Lease %s %s %s", o.Name, o.Annotations[v1alpha1.AnnotationBoot], o.Annotations[v1alpha1.AnnotationThrough])
+		w.trace("Lease %s %s %s", o.Name, o.Annotations[v1alpha1.AnnotationBoot], o.Annotations[v1alpha1.AnnotationAppliedResourceVersions])
 	default:
 		w.trace("%s %s", k, keyOf(now))
 	}

@@ -59,26 +59,8 @@ const (
 	ProxyLeft ProxyPhase = "Left"
 )
 
-// Through is the input vector of one Program whose Apply returned: for each
-// resource that is built from, the resource version up to which all was
-// applied, but for the exceptions in the proxy's ProxyReports.
-type Through struct {
-	// +optional
-	// +kubebuilder:validation:MaxLength=64
-	LoadBalancers string `json:"loadbalancers,omitempty"`
-	// +optional
-	// +kubebuilder:validation:MaxLength=64
-	TargetGroups string `json:"targetgroups,omitempty"`
-	// +optional
-	// +kubebuilder:validation:MaxLength=64
-	Addresses string `json:"addresses,omitempty"`
-	// +optional
-	// +kubebuilder:validation:MaxLength=64
-	LoadBalancerClasses string `json:"loadbalancerclasses,omitempty"`
-	// +optional
-	// +kubebuilder:validation:MaxLength=64
-	Tenants string `json:"tenants,omitempty"`
-}
+// ResourceVersions maps plural resource names, such as "loadbalancers", to resource versions.
+type ResourceVersions map[string]string
 
 // ProxyStatus is how far a proxy has come; docs/architecture.md says who may believe what.
 type ProxyStatus struct {
@@ -110,8 +92,11 @@ type ProxyStatus struct {
 	Dataplane string `json:"dataplane,omitempty"`
 	// +optional
 	Phase ProxyPhase `json:"phase,omitempty"`
+	// appliedResourceVersions maps each resource that the proxy watches to a resource version.
+	// Every change up to that version is applied, except those listed in the proxy's ProxyReports.
 	// +optional
-	Through Through `json:"through,omitempty"`
+	// +kubebuilder:validation:MaxProperties=32
+	AppliedResourceVersions ResourceVersions `json:"appliedResourceVersions,omitempty"`
 	// The highest resource version that this boot's ProxyReport writes returned.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64

@@ -66,8 +66,8 @@ const (
 	// AnnotationPublished on a tenant's Service is where the hub serves it, addresses with commas between, where status.loadBalancer
 	// may not say so: it may have none, or it is another's.
 	AnnotationPublished = "fairlead.dev/published-addresses"
-	// AnnotationThrough on a proxy's Lease repeats Proxy.status.through, as JSON, at each renewal.
-	AnnotationThrough = "fairlead.dev/through"
+	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
+	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
 	// AnnotationSeq beside it is the Proxy.status.seq that belongs to it: who hasn't seen that status knows nothing of
 	// its exceptions, and must not believe what the Lease repeats.
 	AnnotationSeq = "fairlead.dev/seq"

@@ -67,7 +67,7 @@ func Look(m Asked, proxies []*ack.Proxy) Sight {
 			if s.Why == "" {
 				s.Why = strings.TrimSuffix(p.Name+": "+why, ".")
 			}
-		case m.Address == "", unchecked, p.Through.TargetGroups < m.Version, !p.Settled, slices.Contains(p.Held, m.Namespace), m.truncated(p):
+		case m.Address == "", unchecked, p.Through[ack.TargetGroups] < m.Version, !p.Settled, slices.Contains(p.Held, m.Namespace), m.truncated(p):
 		default:
 			s.Healthy++
 		}

@@ -10,7 +10,7 @@ import (
 func TestLook(t *testing.T) {
 	plain := func(change ...func(*ack.Proxy)) *ack.Proxy {
 		p := &ack.Proxy{
-			Name: "edge-1", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{TargetGroups: 7, Addresses: 7},
+			Name: "edge-1", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.TargetGroups: 7, ack.Addresses: 7},
 			Reports: map[string]*v1alpha1.ProxyReport{},
 		}
 		for _, f := range change {
@@ -45,14 +45,14 @@ func TestLook(t *testing.T) {
 		"speaks of another member":     {asked, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy, func(e *v1alpha1.ReportedMember) { e.TargetUID = "n" }))}, 1, 1, 0},
 		"speaks of another group":      {asked, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy, func(e *v1alpha1.ReportedMember) { e.GroupUID = "h" }))}, 1, 1, 0},
 		"speaks of another check":      {byHTTP, []*ack.Proxy{plain(says(v1alpha1.ReportedUnhealthy))}, 1, 1, 0},
-		"has not applied it":           {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Through.TargetGroups = 6 })}, 1, 0, 0},
+		"has not applied it":           {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Through[ack.TargetGroups] = 6 })}, 1, 0, 0},
 		"has reports on the way":       {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Settled = false })}, 1, 0, 0},
 		"can't write its report":       {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Held = []string{"ns"} })}, 1, 0, 0},
 		"has more than fits":           {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Reports["ns"] = &v1alpha1.ProxyReport{Truncated: true} })}, 1, 0, 0},
 		"is silent":                    {asked, []*ack.Proxy{plain(silent)}, 0, 0, 0},
 		"is fenced":                    {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Out = true })}, 0, 0, 0},
 		"starts":                       {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Reported = false })}, 0, 0, 0},
-		"serves on what it had before": {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.HubChanged, p.Through.Addresses = "HubRestored", 0 })}, 0, 0, 0},
+		"serves on what it had before": {asked, []*ack.Proxy{plain(func(p *ack.Proxy) { p.HubChanged, p.Through[ack.Addresses] = "HubRestored", 0 })}, 0, 0, 0},
 		"a member without an address":  {nowhere, []*ack.Proxy{plain()}, 1, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

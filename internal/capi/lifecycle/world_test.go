@@ -238,7 +238,7 @@ func (w *world) report(i int) {
 		r.Members = append(r.Members, e)
 	}
 	next := *p.word
-	next.Through.TargetGroups = p.applied
+	next.Through = ack.Vector{ack.TargetGroups: p.applied}
 	next.Reports = maps.Clone(next.Reports)
 	next.Reports["ns"] = r
 	p.word = &next

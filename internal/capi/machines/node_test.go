@@ -150,7 +150,7 @@ func TestPlansOfNodes(t *testing.T) {
 	// One that is gone goes once nobody sends to it, or after a while.
 	f = ofNodes("1", "2")
 	f.Machines, f.Groups[0].Object.Spec.Targets[0].State = f.Machines[1:], v1alpha1.TargetDraining
-	f.Groups[0].Proxies[0].Through.TargetGroups = 0
+	f.Groups[0].Proxies[0].Through = nil
 	if got := placed(Make(f)); len(got) != 2 {
 		t.Errorf("%v, though a proxy has yet to stop", got)
 	}

@@ -52,7 +52,7 @@ func facts(machines ...Machine) Facts {
 	for _, m := range machines {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: m.Name, UID: m.UID, Addresses: []string{m.Addresses[0].Value}, State: v1alpha1.TargetServing})
 	}
-	well := &ack.Proxy{Name: "edge", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{TargetGroups: 9}}
+	well := &ack.Proxy{Name: "edge", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.TargetGroups: 9}}
 	l := lb()
 	return Facts{
 		LoadBalancer: l, Shared: Held(lifecycle.Machines, l), Machines: machines, Waited: func(string) time.Duration { return 0 },

@@ -67,13 +67,13 @@ apiVersion: fairlead.dev/v1alpha1
 kind: Proxy
 metadata: {name: edge-1}
 spec: {pool: edge}
-status: {boot: b1, phase: Serving, dataplane: builtin, frontends: 1, through: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
+status: {boot: b1, phase: Serving, dataplane: builtin, frontends: 1, appliedResourceVersions: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Proxy
 metadata: {name: edge-2}
 spec: {pool: edge}
-status: {boot: b2, phase: Serving, dataplane: builtin, frontends: 1, through: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
+status: {boot: b2, phase: Serving, dataplane: builtin, frontends: 1, appliedResourceVersions: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
 ---
 apiVersion: coordination.k8s.io/v1
 kind: Lease

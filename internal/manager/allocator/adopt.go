@@ -65,7 +65,7 @@ func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy
 		}
 		switch {
 		case p.Frozen() || p.Pool != r.object.Spec.ProxyPool:
-		case p.Live && p.Reported && p.Settled && p.Through.Addresses >= r.version:
+		case p.Live && p.Reported && p.Settled && p.Through[ack.Addresses] >= r.version:
 			out.Against = append(out.Against, p.Name)
 			thawed = append(thawed, p.Thawed)
 		case p.Boot != "" && (p.Live || !k.ledger.IgnoresSilent(r.object.Spec.Pool)):

@@ -22,7 +22,7 @@ func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 		"it restarts":                       {change: func(p *ack.Proxy) { p.Reported = false }, disagree: []string{"a", "c"}},
 		"it is silent":                      {change: func(p *ack.Proxy) { p.Live = false }, disagree: []string{"a", "c"}},
 		"it is silent, and that is ignored": {change: func(p *ack.Proxy) { p.Live = false }, ignore: true, adopts: true},
-		"it has yet to apply a note":        {change: func(p *ack.Proxy) { p.Through.Addresses = 0 }, disagree: []string{"a", "c"}},
+		"it has yet to apply a note":        {change: func(p *ack.Proxy) { p.Through[ack.Addresses] = 0 }, disagree: []string{"a", "c"}},
 		"its reports are on the way":        {change: func(p *ack.Proxy) { p.Settled = false }, disagree: []string{"a", "c"}},
 		"it has never served here":          {change: func(p *ack.Proxy) { p.Boot, p.Reported = "", false }, adopts: true},
 		"it is fenced":                      {change: func(p *ack.Proxy) { p.Out = true }, adopts: true},
@@ -38,7 +38,7 @@ func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 				p.Ranges = []ipam.Range{{First: netip.MustParseAddr("192.0.2.0"), Last: netip.MustParseAddr("192.0.2.0")}}
 				k.SetPools([]ipam.Pool{p})
 			}
-			a := &ack.Proxy{Name: "a", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{Addresses: 99}}
+			a := &ack.Proxy{Name: "a", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.Addresses: 99}}
 			c.change(a)
 			frozen := &ack.Proxy{Name: "c", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, HubChanged: v1alpha1.ReasonHubRestored}
 			address := netip.MustParseAddr("192.0.2.0")
@@ -86,7 +86,7 @@ func TestNewcomersOverruleNobody(t *testing.T) {
 			if i < c.saw {
 				thawed = c.there
 			}
-			proxies = append(proxies, &ack.Proxy{Thawed: thawed, Name: name, Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Epoch: c.there, Through: ack.Vector{Addresses: 99}})
+			proxies = append(proxies, &ack.Proxy{Thawed: thawed, Name: name, Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Epoch: c.there, Through: ack.Vector{ack.Addresses: 99}})
 		}
 		address := netip.MustParseAddr("192.0.2.0")
 		claims := []ipam.Claim{{Proxy: "old", ProxyPool: "edge", What: ipam.What{Address: address}, Holder: ipam.Holder{Ref: needsOf(2).Ref, Ports: needsOf(2).Ports}}}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -244,7 +245,7 @@ func (f *Fleet) SetLease(l *coordinationv1.Lease) {
 		f.log.Warn("ignoring the applied resource versions in an invalid proxy Lease", "proxy", l.Name, "err", err)
 	}
 	before, known := f.leases[l.Name]
-	changed := !known || word != before || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive
+	changed := !known || !reflect.DeepEqual(word, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive
 	f.leases[l.Name] = word
 	if p := f.proxies[l.Name]; p != nil && changed {
 		f.touch(p.Spec.Pool)

@@ -23,14 +23,14 @@ func newFleet(lease func(context.Context, string) (*coordinationv1.Lease, error)
 func proxyAt(reports, addresses string) *v1alpha1.Proxy {
 	return &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", UID: "u"}, Spec: v1alpha1.ProxySpec{Pool: "edge"},
-		Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Reports: reports, Through: v1alpha1.Through{Addresses: addresses}},
+		Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Reports: reports, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: addresses}},
 	}
 }
 
 func leaseOf(boot, through string, at int64) *coordinationv1.Lease {
 	t := metav1.NewMicroTime(time.Unix(at, 0))
 	return &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", Annotations: map[string]string{v1alpha1.AnnotationBoot: boot, v1alpha1.AnnotationThrough: through}},
+		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", Annotations: map[string]string{v1alpha1.AnnotationBoot: boot, v1alpha1.AnnotationAppliedResourceVersions: through}},
 		Spec:       coordinationv1.LeaseSpec{RenewTime: &t},
 	}
 }
@@ -146,15 +146,15 @@ func TestLeaseRepeatsHowFarItsBootHasCome(t *testing.T) {
 		t.Error("live without a lease")
 	}
 	f.ListLease(leaseOf("b", `{"addresses":"9"}`, 1))
-	if p := one(t, f); !p.Live || p.Renewed || !p.Reported || p.Through.Addresses != 9 {
+	if p := one(t, f); !p.Live || p.Renewed || !p.Reported || p.Through[ack.Addresses] != 9 {
 		t.Errorf("%+v", p)
 	}
 	f.SetLease(leaseOf("b", `{"addresses":"7"}`, 2))
-	if p := one(t, f); !p.Renewed || p.Through.Addresses != 7 {
+	if p := one(t, f); !p.Renewed || p.Through[ack.Addresses] != 7 {
 		t.Errorf("%+v", p)
 	}
 	f.SetLease(leaseOf("c", `{"addresses":"99"}`, 3))
-	if p := one(t, f); p.Reported || p.Through.Addresses != 5 {
+	if p := one(t, f); p.Reported || p.Through[ack.Addresses] != 5 {
 		t.Errorf("another process renews: %+v", p)
 	} else if !p.Passing {
 		t.Error("nobody waits for a proxy whose process changed")
@@ -183,16 +183,16 @@ func TestALeaseIsBelievedWithTheStatusThatBelongsToIt(t *testing.T) {
 	l := leaseOf("b", `{"addresses":"9"}`, 1)
 	l.Annotations[v1alpha1.AnnotationSeq] = "4"
 	f.SetLease(l)
-	if p := one(t, f); p.Through.Addresses != 5 {
-		t.Errorf("through %d, and the status that names its reports isn't here", p.Through.Addresses)
+	if p := one(t, f); p.Through[ack.Addresses] != 5 {
+		t.Errorf("through %d, and the status that names its reports isn't here", p.Through[ack.Addresses])
 	} else if !p.Live || p.Renewed || len(f.Trouble().Unseen) != 1 {
 		t.Errorf("%+v: the status that isn't here may say that the hub has changed", p)
 	}
 	next := px.DeepCopy()
 	next.Status.Seq = 4
 	f.SetProxy(next)
-	if p := one(t, f); p.Through.Addresses != 9 || !p.Renewed || !f.Trouble().None() {
-		t.Errorf("through %d with the status, renewed: %v", p.Through.Addresses, p.Renewed)
+	if p := one(t, f); p.Through[ack.Addresses] != 9 || !p.Renewed || !f.Trouble().None() {
+		t.Errorf("through %d with the status, renewed: %v", p.Through[ack.Addresses], p.Renewed)
 	}
 }
 

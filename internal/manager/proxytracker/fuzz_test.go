@@ -27,13 +27,13 @@ func FuzzLease(f *testing.F) {
 		l.Annotations[v1alpha1.AnnotationSeq] = seq
 		fleet.ListLease(l)
 		got := one(t, fleet).Through
-		most := ack.Vector{Addresses: 5}
-		var said v1alpha1.Through
+		most := ack.Vector{ack.Addresses: 5}
+		var said v1alpha1.ResourceVersions
 		n, err := strconv.ParseInt(seq, 10, 64)
 		if boot == p.Status.Boot && json.Unmarshal([]byte(through), &said) == nil && (seq == "" || err == nil && n <= p.Status.Seq) {
-			most = most.Max(ack.ParseThrough(said))
+			most = most.Max(ack.ParseVector(said))
 		}
-		if !most.Reaches(got) || !got.Reaches(ack.Vector{Addresses: 5}) {
+		if !most.Reaches(got) || !got.Reaches(ack.Vector{ack.Addresses: 5}) {
 			t.Fatalf("through %+v, at most %+v", got, most)
 		}
 	})

@@ -74,7 +74,7 @@ func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 				{"has connections", 7, v1alpha1.ReportedDraining, "has open connections"},
 				{"has let go", 7, v1alpha1.ReportedGone, ""},
 			} {
-				proxy.Through = ack.Vector{TargetGroups: step.through, Addresses: step.through}
+				proxy.Through = ack.Vector{ack.TargetGroups: step.through, ack.Addresses: step.through}
 				proxy.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: step.state}}}}
 				if s, again := sees(); s.Gone != (step.waits == "") || !strings.Contains(ack.Names(s.Against), step.waits) || !s.Gone && (again <= 0 || again > lookAgain) {
 					t.Errorf("the proxy %s: %+v, again after %s", step.what, s, again)

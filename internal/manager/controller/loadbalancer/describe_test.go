@@ -227,18 +227,18 @@ func TestPendingRests(t *testing.T) {
 
 func TestPendingAsksTheFirstNeedAndWakesOnAnotherAnswer(t *testing.T) {
 	p, r := newPending(), ipam.Ref{Namespace: "prod", Name: "web"}
-	q := question{uid: "u", generation: 1, addresses: "192.0.2.7", pool: "edge", need: ack.Vector{TargetGroups: 5}}
+	q := question{uid: "u", generation: 1, addresses: "192.0.2.7", pool: "edge", need: ack.Vector{ack.TargetGroups: 5}}
 	p.ask(r, q)
 	later := q
-	later.need.TargetGroups = 9
-	if got := p.ask(r, later); got.need.TargetGroups != 5 {
-		t.Errorf("needs %d: a TargetGroup's later change moved what is waited for", got.need.TargetGroups)
+	later.need[ack.TargetGroups] = 9
+	if got := p.ask(r, later); got.need[ack.TargetGroups] != 5 {
+		t.Errorf("needs %d: a TargetGroup's later change moved what is waited for", got.need[ack.TargetGroups])
 	}
-	later.need.Addresses = 7
-	if got := p.ask(r, later); got.need.Addresses != 7 {
-		t.Errorf("needs %d: an Address changed since, and nobody waits for that", got.need.Addresses)
+	later.need[ack.Addresses] = 7
+	if got := p.ask(r, later); got.need[ack.Addresses] != 7 {
+		t.Errorf("needs %d: an Address changed since, and nobody waits for that", got.need[ack.Addresses])
 	}
-	later.need.Addresses, q = 0, question{uid: "u2", generation: 1, addresses: "192.0.2.7", pool: "edge", need: q.need}
+	later.need[ack.Addresses], q = 0, question{uid: "u2", generation: 1, addresses: "192.0.2.7", pool: "edge", need: q.need}
 	p.ask(r, q)
 	later.uid = "u2"
 	proxy := &ack.Proxy{Name: "edge-1", Pool: "edge", Live: true, Renewed: true, Reported: true, Settled: true}
@@ -248,13 +248,13 @@ func TestPendingAsksTheFirstNeedAndWakesOnAnotherAnswer(t *testing.T) {
 		t.Errorf("woken without news: %v", got)
 	}
 	through := *proxy
-	through.Through.TargetGroups = 5
+	through.Through = ack.Vector{ack.TargetGroups: 5}
 	if got := p.differing("edge", []*ack.Proxy{&through}); len(got) != 1 {
 		t.Errorf("not woken: %v", got)
 	}
 	later.generation = 2
-	if got := p.ask(r, later); got.need.TargetGroups != 9 {
-		t.Errorf("a new generation needs %d", got.need.TargetGroups)
+	if got := p.ask(r, later); got.need[ack.TargetGroups] != 9 {
+		t.Errorf("a new generation needs %d", got.need[ack.TargetGroups])
 	}
 	p.forget(r)
 	if p.count() != 0 {

@@ -178,7 +178,7 @@ func (w *words) good(proxy string) bool { return len(w.serves[proxy]) >= w.enoug
 // on which it could be served, or of a family that it requires.
 func (r *Reconciler) keep(l *clusterv1.LoadBalancer, f *facts) bool {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
-	need := ack.Vector{LoadBalancers: r.Versions.Of(l), Addresses: f.grant.Version}
+	need := ack.Vector{ack.LoadBalancers: r.Versions.Of(l), ack.Addresses: f.grant.Version}
 	onHosts := slices.ContainsFunc(f.grant.Held, func(e ipam.Entry) bool { return e.OfHosts() })
 	if onHosts { // before the proxies are looked at, so that no change of theirs is missed
 		need = r.joining.ask(ref, question{l.UID, l.Generation, strings.Join(f.grant.Addresses(), ","), f.pool, need, r.Now()}).need

@@ -68,8 +68,8 @@ func (s *stage) hold(family netip.Addr, n int32) {
 func (s *stage) says(name, address, through string, change func(*v1alpha1.Proxy), refused ...int32) {
 	s.Helper()
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", Addresses: []string{address}}}
-	p.Status = v1alpha1.ProxyStatus{Boot: "b", Seq: 1, Phase: v1alpha1.ProxyServing, Reports: "1", Through: v1alpha1.Through{
-		LoadBalancers: through, Addresses: through, TargetGroups: through, LoadBalancerClasses: through, Tenants: through,
+	p.Status = v1alpha1.ProxyStatus{Boot: "b", Seq: 1, Phase: v1alpha1.ProxyServing, Reports: "1", AppliedResourceVersions: v1alpha1.ResourceVersions{
+		ack.LoadBalancers: through, ack.Addresses: through, ack.TargetGroups: through, ack.Classes: through, ack.Tenants: through,
 	}}
 	if change != nil {
 		change(p)

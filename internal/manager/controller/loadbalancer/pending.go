@@ -50,7 +50,7 @@ func (p *pending) ask(r ipam.Ref, q question) question {
 	if pool, ok := p.pools[r]; ok {
 		old := p.byPool[pool][r]
 		if old.uid == q.uid && old.generation == q.generation && old.addresses == q.addresses && old.pool == q.pool {
-			old.need.Addresses = max(old.need.Addresses, q.need.Addresses)
+			old.need = old.need.Max(ack.Vector{ack.Addresses: q.need[ack.Addresses]})
 			return old.question
 		}
 		p.drop(r)

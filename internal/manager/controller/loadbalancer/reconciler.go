@@ -259,12 +259,12 @@ func (r *Reconciler) judge(l *clusterv1.LoadBalancer, in *inputs, f *facts) {
 		return
 	}
 	r.joining.forget(ref)
-	need := ack.Vector{LoadBalancers: r.Versions.Of(l), Addresses: f.grant.Version, TargetGroups: in.targetGroups}
+	need := ack.Vector{ack.LoadBalancers: r.Versions.Of(l), ack.Addresses: f.grant.Version, ack.TargetGroups: in.targetGroups}
 	if in.class != nil {
-		need.Classes = r.Versions.Of(in.class)
+		need[ack.Classes] = r.Versions.Of(in.class)
 	}
 	if in.tenant != nil {
-		need.Tenants = r.Versions.Of(in.tenant)
+		need[ack.Tenants] = r.Versions.Of(in.tenant)
 	}
 	q := r.pending.ask(ref, question{l.UID, l.Generation, strings.Join(f.grant.Addresses(), ","), f.pool, need, r.Now()})
 	proxies := r.Fleet.Pool(f.pool)

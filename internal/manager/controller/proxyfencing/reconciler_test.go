@@ -22,7 +22,7 @@ import (
 func TestWhoMayBeFenced(t *testing.T) {
 	dead := &ack.Proxy{Name: "dead"}
 	serving := func(change func(*ack.Proxy)) *ack.Proxy {
-		p := &ack.Proxy{Name: "other", Live: true, Renewed: true, Reported: true, Through: ack.Vector{Addresses: 9}}
+		p := &ack.Proxy{Name: "other", Live: true, Renewed: true, Reported: true, Through: ack.Vector{ack.Addresses: 9}}
 		change(p)
 		return p
 	}
@@ -128,7 +128,7 @@ func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
 func proxy(name string, machine *v1alpha1.MachineReference) *v1alpha1.Proxy {
 	return &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", MachineRef: machine},
-		Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Through: v1alpha1.Through{Addresses: "9"}},
+		Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: "9"}},
 	}
 }
 

@@ -20,7 +20,7 @@ func TestMachinesAreActiveByTheRuleOfMembers(t *testing.T) {
 		for _, s := range says {
 			r.Members = append(r.Members, v1alpha1.ReportedMember{TargetGroup: "g", GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", Check: "TCP:6443", State: s})
 		}
-		return &ack.Proxy{Name: name, Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{TargetGroups: through}, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}
+		return &ack.Proxy{Name: name, Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.TargetGroups: through}, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}
 	}
 	for name, c := range map[string]struct {
 		proxies     []*ack.Proxy

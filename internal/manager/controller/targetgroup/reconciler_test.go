@@ -6,6 +6,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -37,7 +38,7 @@ func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			proxies := proxytracker.New(proxytracker.Options{Now: time.Now})
 			p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
-				Boot: "b", Phase: v1alpha1.ProxyServing, Held: c.held, Through: v1alpha1.Through{Addresses: c.through},
+				Boot: "b", Phase: v1alpha1.ProxyServing, Held: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.through},
 				Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}},
 			}}
 			if c.through == unsaid { // It is registered, and its first status is on its way.

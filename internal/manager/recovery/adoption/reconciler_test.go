@@ -45,7 +45,7 @@ func TestARefusedAddressCostsNoOther(t *testing.T) {
 		if why != "" {
 			p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: why}}
 		} else {
-			p.Status.Through = v1alpha1.Through{Addresses: "999999"}
+			p.Status.AppliedResourceVersions = v1alpha1.ResourceVersions{ack.Addresses: "999999"}
 		}
 		return p
 	}

@@ -16,7 +16,7 @@ status:
   version: v
   dataplane: builtin
   phase: Serving
-  through: {loadbalancers: "88123", targetgroups: "88140", addresses: "88121", loadbalancerclasses: "70", tenants: "71"}
+  appliedResourceVersions: {loadbalancers: "88123", targetgroups: "88140", addresses: "88121", loadbalancerclasses: "70", tenants: "71"}
   reports: "88130"
   held: [prod-eu]
   frontends: 312
