@@ -39,8 +39,9 @@ PLATFORMS ?= linux/amd64 darwin/arm64 windows/amd64
 plugins: ## Build kubectl-fairlead in bin/<os>/<arch> for PLATFORMS
 	for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BIG) go build -ldflags=-s -o bin/$$p/ ./cmd/kubectl-fairlead || exit; done
 
-generate: ## Deep copies and CRDs from api/
+generate: ## Generate deep copy functions, CRDs, and the API and command references
 	go run ./hack/crdgen
+	$(BIG) go test -count=1 -vet=off ./cmd/fairlead -run TestCLIReference -update
 
 bench: build kube ## The figures, each beside a plain echo on the same servers: of one tenant, then of fifty with 10,000 LoadBalancers
 	@test "$$(id -u)" != 0 || hack/deps.sh nft

@@ -1,8 +1,9 @@
-// Command crdgen turns the types below api/ into deep copies beside them and
-// into CRDs in config/crd, likewise those that providers have and the examples', and the comments of condition reasons into what explain
-// prints and into the table in docs/api.md. It runs the controller-gen that hack/tools pins, and
-// then patches what its markers can't say (patch.go). With -check it writes nothing, and
-// exits with 1 if a committed file is not what it would write.
+// Command crdgen generates deep copy functions, CRDs and the API reference from the API types. It
+// runs the controller-gen version pinned in hack/tools and adds the validation that markers cannot
+// express. It also turns the comments of condition reasons into a reference page and into the
+// advice that "fairlead explain" prints.
+//
+// With -check, it writes nothing and fails if a generated file is out of date.
 package main
 
 import (
@@ -35,7 +36,7 @@ func main() {
 
 func run(check bool) error {
 	if _, err := os.Stat("hack/crdgen"); err != nil {
-		return fmt.Errorf("run it at the root of the repository: %w", err)
+		return fmt.Errorf("must run in the repository root: %w", err)
 	}
 	tmp, err := os.MkdirTemp("", "crdgen")
 	if err != nil {
@@ -50,7 +51,7 @@ func run(check bool) error {
 		return write(want)
 	}
 	if stale := staleFiles(want); len(stale) > 0 {
-		return fmt.Errorf("stale: %s; run: go run ./hack/crdgen", strings.Join(stale, ", "))
+		return fmt.Errorf("generated files are out of date: %s; run make generate", strings.Join(stale, ", "))
 	}
 	return nil
 }
@@ -96,7 +97,10 @@ func generate(tmp string) (map[string][]byte, error) {
 		}
 	}
 	if err := generateReasons(files); err != nil {
-		return nil, fmt.Errorf("collecting the reasons: %w", err)
+		return nil, fmt.Errorf("generating condition reasons: %w", err)
+	}
+	if err := generateAPIReference(files); err != nil {
+		return nil, fmt.Errorf("generating the API reference: %w", err)
 	}
 	return files, nil
 }
@@ -109,7 +113,7 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// collect reads all files of from, as if they lay in dir.
+// collect reads the files in the directory from and stores them under their destination in dir.
 func collect(into map[string][]byte, from, dir string) error {
 	entries, err := os.ReadDir(from)
 	if err != nil {
@@ -152,8 +156,8 @@ func staleFiles(files map[string][]byte) []string {
 	return stale
 }
 
-// extraCRDs are files of kinds that are no more.
+// extraCRDs returns the CRD files of kinds that no longer exist.
 func extraCRDs(files map[string][]byte) []string {
-	present, _ := filepath.Glob(crdDir + "/*.yaml") // the pattern is good
+	present, _ := filepath.Glob(crdDir + "/*.yaml") // fails only on a malformed pattern
 	return slices.DeleteFunc(present, func(p string) bool { _, ok := files[p]; return ok })
 }

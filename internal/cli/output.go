@@ -8,7 +8,7 @@ import (
 )
 
 // The types in this file are what commands print with -o json and -o yaml, one a command. Scripts read them:
-// fields may be added, and none is renamed, removed or given another meaning. docs/cli.md describes them.
+// fields may be added, and none is renamed, removed or given another meaning.
 
 // State of a rung.
 type State string

@@ -134,7 +134,7 @@ var (
 	labelValues = regexp.MustCompile(`^label_values\((.+),\s*(\w+)\)$`)
 )
 
-// testDocumented holds the table of docs/metrics.md to what is shown; -update writes it.
+// testDocumented holds the table of docs/reference/metrics.md to what is shown; -update writes it.
 func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 	all := declared(t)
 	for name, family := range shown {
@@ -147,7 +147,7 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 		}
 		all[name] = m
 	}
-	table := "| metric | labels | of | says |\n| --- | --- | --- | --- |\n"
+	table := "| Metric | Labels | Component | Description |\n| --- | --- | --- | --- |\n"
 	for _, name := range slices.SortedFunc(maps.Keys(all), func(a, b string) int {
 		return cmp.Or(strings.Compare(all[a].of, all[b].of), strings.Compare(a, b))
 	}) {
@@ -155,7 +155,7 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 		slices.Sort(m.labels)
 		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, strings.Join(m.labels, ", "), m.of, m.help)
 	}
-	const page, begin, end = "docs/metrics.md", "<!-- begin of the table -->\n", "<!-- end of the table -->\n"
+	const page, begin, end = "docs/reference/metrics.md", "<!-- begin of the table -->\n", "<!-- end of the table -->\n"
 	head, rest, ok := strings.Cut(string(readFile(t, page)), begin)
 	old, tail, both := strings.Cut(rest, end)
 	if !ok || !both {
@@ -172,7 +172,7 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 	}
 }
 
-var update = flag.Bool("update", false, "write the table of docs/metrics.md")
+var update = flag.Bool("update", false, "write the table of docs/reference/metrics.md")
 
 func readFile(t *testing.T, name string) []byte {
 	t.Helper()

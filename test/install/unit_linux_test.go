@@ -55,7 +55,7 @@ func (u unit) capabilities(t *testing.T, key string) (all []uintptr) {
 }
 
 // plainHost is a host without Kubernetes, on which units run: a network of its own, and a tree of files in which there is nothing but what
-// docs/installing.md puts there. Its user fairlead has a number that nobody has.
+// docs/getting-started.md puts there. Its user fairlead has a number that nobody has.
 type plainHost struct {
 	*netns.Namespace
 	name, root string

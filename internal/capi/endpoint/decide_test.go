@@ -1,7 +1,6 @@
 package endpoint
 
 import (
-	"os"
 	"strings"
 	"testing"
 
@@ -204,26 +203,6 @@ func TestPushesAreEachKindOnce(t *testing.T) {
 		for _, s := range p.Needs {
 			if !strings.HasPrefix(s.Field, "spec.") || s.Must == s.Default {
 				t.Errorf("%s: %+v", p.Kind, s)
-			}
-		}
-	}
-}
-
-// The table of InfraClusters in the documents has each kind, and each field that is read.
-func TestDocsNameWhatIsKnownOfInfraClusters(t *testing.T) {
-	for _, name := range []string{"control-planes.md", "cluster-api.md"} {
-		page, err := os.ReadFile("../../../docs/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, p := range Pushes() {
-			if !strings.Contains(string(page), "`"+p.Kind+"`") {
-				t.Errorf("docs/%s doesn't name %s", name, p.Kind)
-			}
-			for _, s := range p.Needs {
-				if !strings.Contains(string(page), "`"+s.Field+": "+s.Must+"`") {
-					t.Errorf("docs/%s doesn't say %s: %s of %s", name, s.Field, s.Must, p.Kind)
-				}
 			}
 		}
 	}

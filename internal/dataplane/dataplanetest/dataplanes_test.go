@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/data-planes.md with what passed")
+var update = flag.Bool("update", false, "rewrite docs/reference/data-planes.md with what passed")
 
 // factories are all data planes.
 func factories() []dataplanetest.Factory {
@@ -43,5 +43,5 @@ func factories() []dataplanetest.Factory {
 func TestMain(m *testing.M) { dataplanetest.Main(m, factories()) }
 
 func TestDataplanes(t *testing.T) {
-	dataplanetest.Run(t, factories(), dataplanetest.Page{Path: "../../../docs/data-planes.md", Rewrite: *update})
+	dataplanetest.Run(t, factories(), dataplanetest.Page{Path: "../../../docs/reference/data-planes.md", Rewrite: *update})
 }

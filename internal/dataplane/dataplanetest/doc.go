@@ -7,7 +7,7 @@
 //	                     │
 //	                     ├─ Check refuses the flow's Program: refused it must stay, at nobody else's cost
 //	                     └─ else the flow runs
-//	                                        └──▶ docs/data-planes.md
+//	                                        └──▶ docs/reference/data-planes.md
 //
 // The process of the data plane is the test's own binary, started again in the
 // load balancer's namespace (Main), with health checks as a proxy has them. It

@@ -1,8 +1,8 @@
-# Installs Fairlead as docs/installing.md does, plus the Deployment "web", in the contexts "hub" and
+# Installs Fairlead as docs/getting-started.md does, plus the Deployment "web", in the contexts "hub" and
 # "tenant". The arguments are the command prefix that runs a program on the hub's node.
 set -euo pipefail
 IMAGE=fairlead:latest
-eval "$(sed -n '/^deploy()/,/^```/{/^```/!p}' docs/installing.md)" # deploy and hub_kubeconfig
+eval "$(sed -n '/^deploy()/,/^```/{/^```/!p}' docs/getting-started.md)" # deploy and hub_kubeconfig
 hub() { kubectl --context hub "$@"; }
 
 deploy hub config/default

@@ -23,9 +23,9 @@ func fieldsOf[T any](prefix string) []string {
 	return out
 }
 
-// Whoever reads docs/services.md finds every field of a Service there.
+// Whoever reads docs/reference/services.md finds every field of a Service there.
 func TestEveryFieldOfAServiceIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/services.md")
+	page, err := os.ReadFile("../../../../docs/reference/services.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestEveryFieldOfAServiceIsDocumented(t *testing.T) {
 	}
 	for _, f := range fields {
 		if f != "ports" && !strings.Contains(string(page), "`"+f+"`") {
-			t.Errorf("docs/services.md doesn't say what %s does", f)
+			t.Errorf("docs/reference/services.md doesn't say what %s does", f)
 		}
 	}
 }
