@@ -6,14 +6,16 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/service"
+	capicontroller "fairlead.dev/fairlead/internal/capi/controller"
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
-	hubmanager "fairlead.dev/fairlead/internal/manager"
+	"fairlead.dev/fairlead/internal/kube/setup"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -42,8 +44,8 @@ type AgentOptions struct {
 	Filter service.Filter
 	// Management has LoadBalancers over Machines mirrored to the hub, and follows these Machines.
 	Management bool
-	// Intervals apply to the controllers that Management enables.
-	Intervals hubmanager.Intervals
+	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
+	PollInterval time.Duration
 	// Metrics are shown to those whom the tenant's cluster knows.
 	Metrics MetricsOptions
 	// HealthAddress serves /healthz and /readyz alone; empty: nothing.
@@ -133,7 +135,8 @@ func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Re
 		if err != nil {
 			return nil, fmt.Errorf("making the management cluster's client: %w", err)
 		}
-		return hubmanager.SetupElsewhere(mgr, hubmanager.ElsewhereOptions{Logger: o.Logger, Intervals: o.Intervals, Watcher: watcher, Hub: hub, Metrics: metrics})
+		m := &setup.Manager{Manager: mgr, Logger: o.Logger, Client: mgr.GetClient(), Watcher: watcher, Component: "fairlead-agent", Poll: o.PollInterval}
+		return capicontroller.SetupRemote(m, hub, metrics)
 	}
 }
 

@@ -17,7 +17,6 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/internal/app"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
-	"fairlead.dev/fairlead/internal/manager"
 	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
@@ -88,7 +87,7 @@ func (m *managed) agent() (stop func()) {
 		to = io.MultiWriter(to, os.Stderr)
 	}
 	o := app.AgentOptions{
-		Intervals:    manager.Intervals{Poll: time.Second},
+		PollInterval: time.Second,
 		HubNamespace: m.elsewhere.name, Tenant: m.elsewhere.name, Management: true, LeaderElection: app.DefaultLeaderElection(),
 		Logger: slog.New(slog.NewTextHandler(to, &slog.HandlerOptions{Level: slog.LevelInfo})).With("part", "agent"),
 	}

@@ -8,6 +8,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
+	proxybackend "fairlead.dev/fairlead/internal/backend/proxy"
 	"fairlead.dev/fairlead/internal/capi/controller/targetsync"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
@@ -100,9 +102,13 @@ func newManager(w *World, name string) *manager {
 	m.addrs = address.New(address.Options{
 		Logger: quiet, Client: cached, Reader: live, Keeper: m.keeper, Fleet: m.fleet, Wake: func(r ipam.Ref) { m.lbs.Wake(r) }, Now: time.Now,
 	})
-	m.lbs = loadbalancer.New(loadbalancer.Options{
-		Logger: quiet, Client: cached, Keeper: m.keeper, Fleet: m.fleet, Versions: m.versions, Addresses: m.addrs.Queue, Now: time.Now,
-	})
+	queue := &kube.Queue{}
+	m.lbs = loadbalancer.New(loadbalancer.Options{Logger: quiet, Client: cached, Queue: queue, Now: time.Now, Backends: backend.Registry{
+		proxybackend.New(proxybackend.Options{
+			Logger: quiet, Client: cached, Keeper: m.keeper, Fleet: m.fleet, Versions: m.versions, Queue: queue, Addresses: m.addrs.Queue,
+			QuotaUsed: func(string) int { return 0 }, ProxiesFor: m.asked, Now: time.Now,
+		}),
+	}})
 	m.adoption = adoption.New(adoption.Options{Logger: quiet, Client: cached, Keeper: m.keeper, Fleet: m.fleet})
 	m.epochs = epoch.New(epoch.Options{Logger: quiet, Client: cached, Fleet: m.fleet, Now: time.Now})
 	m.asks = leaserefresh.New(leaserefresh.Options{Logger: quiet, Client: cached, Fleet: m.fleet})

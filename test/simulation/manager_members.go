@@ -33,7 +33,7 @@ func (m *manager) newMembers(cached client.Client, live client.Reader) {
 	m.members = targetsync.New(targetsync.Options{
 		Logger: quiet, Client: cached, Cache: machineCache{m: m}, Reader: live,
 		Clusters: clusterendpoint.New(clusterendpoint.Options{Logger: quiet, Client: cached, Reader: live, Kinds: served}),
-		Fleet:    m.fleet, Asked: m.asked, Versions: m.versions, Now: time.Now,
+		Fleet:    m.fleet, Backends: m.lbs.Backends, Versions: m.versions, Now: time.Now,
 	})
 	m.members.Watches(rules.Machines, machineGVK)
 }

@@ -6,11 +6,11 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/endpoint"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/kube"
-	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -25,19 +25,9 @@ import (
 // collected as garbage once its LoadBalancer is gone there, and what is outside deleted with it.
 const moveLabel = "clusterctl.cluster.x-k8s.io/move"
 
-// Wanted is all that a LoadBalancer's object is made from.
-type Wanted struct {
-	// LoadBalancer; what is noted on it is written, and set here too.
-	LoadBalancer *clusterv1.LoadBalancer
-	// Class; nil: it doesn't exist, or spec.infrastructureRef is in its place.
-	Class *v1alpha1.LoadBalancerClass
-	// Problems are build.Validate's.
-	Problems []lb.Problem
-}
-
-// Ensure makes or adopts the object, tells it the endpoint, and returns what it says. Where the whole LoadBalancer is refused, its class is
+// ensure makes or adopts the object, tells it the endpoint, and returns what it says. Where the whole LoadBalancer is refused, its class is
 // gone, or its Cluster is paused, the object stays as it is. An error is one of the API server's: try again.
-func (k *Kinds) Ensure(ctx context.Context, w Wanted) (State, error) {
+func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
 	l := w.LoadBalancer
 	_, refused := translate.RefusalOfAll(w.Problems)
 	want, template, ok := wanted(l, w.Class)
@@ -128,7 +118,7 @@ func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have refe
 		}
 	}
 	if paused != "" {
-		out.Again = later
+		out.RequeueAfter = later
 		if out.Reason == "" && len(out.Addresses) == 0 {
 			out.Reason, out.Message = clusterv1.ReasonStandsStill, paused
 		}
@@ -142,7 +132,7 @@ func (k *Kinds) kept(ctx context.Context, l *clusterv1.LoadBalancer, have refere
 	if err != nil || out.Unread {
 		return out, err
 	}
-	out.Reason, out.Message, out.Again = t.reason, t.message, t.again
+	out.Reason, out.Message, out.RequeueAfter = t.reason, t.message, t.again
 	return out, nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/lb"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -92,7 +93,7 @@ func TestTurningToAnotherObject(t *testing.T) {
 	k := hub(t, "", l, served("a", "192.0.2.1"), served("b", "192.0.2.2"), taken)
 	ensure := func(what, address, reason, text string) {
 		t.Helper()
-		s, err := k.Ensure(t.Context(), Wanted{LoadBalancer: l})
+		s, err := k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 		if err != nil {
 			t.Fatal(what, err)
 		}
@@ -111,7 +112,7 @@ func TestTurningToAnotherObject(t *testing.T) {
 	for _, state := range []lifecycle.State{lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating} {
 		l.Status.Targets = []clusterv1.TargetStatus{{Name: "m-1", State: string(lifecycle.Active)}, {Name: "m-2", State: string(state)}}
 		ensure("another while a target drains", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is "+string(state)+" in FooLoadBalancer shop/a")
-		if left, err := k.LetGo(t.Context(), l); err != nil || !strings.Contains(left, "target m-2 is") {
+		if left, err := k.detach(t.Context(), l); err != nil || !strings.Contains(left, "target m-2 is") {
 			t.Errorf("it is let go: %q, %v", left, err)
 		}
 		if a, b := k.owner(t, "a"), k.owner(t, "b"); a != "web" || b != "" {
@@ -129,16 +130,16 @@ func TestTurningToAnotherObject(t *testing.T) {
 func TestStandingStill(t *testing.T) {
 	l := referring("a")
 	k := hub(t, "", l, served("a", "192.0.2.1"))
-	w := Wanted{LoadBalancer: l}
-	if s, err := k.Ensure(t.Context(), w); err != nil || s.Endpoint.Host == "" {
+	w := &backend.Request{LoadBalancer: l}
+	if s, err := k.ensure(t.Context(), w); err != nil || s.Endpoint.Host == "" {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	w.Problems = []lb.Problem{{Field: "spec.ports", Reason: clusterv1.ReasonInvalid, Effect: lb.Refused, Object: lb.ObjectRef{Kind: lb.KindLoadBalancer}}}
-	if s, err := k.Ensure(t.Context(), w); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
+	if s, err := k.ensure(t.Context(), w); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
 		t.Errorf("refused, it gets %+v, %v", s, err)
 	}
 	l.Annotations["cluster.x-k8s.io/paused"] = ""
-	if s, err := k.Ensure(t.Context(), Wanted{LoadBalancer: l}); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
+	if s, err := k.ensure(t.Context(), &backend.Request{LoadBalancer: l}); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
 		t.Errorf("paused, it gets %+v, %v", s, err)
 	}
 }
@@ -154,7 +155,7 @@ func TestReleaseOfNothing(t *testing.T) {
 		l := referring("x")
 		l.Spec.InfrastructureRef = &ref
 		k := hub(t, "Secret", l)
-		if left, err := k.Release(t.Context(), l, nil); left != "" || err != nil {
+		if left, err := k.release(t.Context(), l, nil); left != "" || err != nil {
 			t.Errorf("%s: %q, %v", name, left, err)
 		}
 		if m, _, err := k.Members(t.Context(), l, nil); m != nil || ref.APIGroup == "" && len(k.kinds) > 0 || err != nil {
@@ -163,7 +164,7 @@ func TestReleaseOfNothing(t *testing.T) {
 	}
 	l := referring("x")
 	l.Annotations = map[string]string{v1alpha1.AnnotationImplementedBy: "Secret." + foo.Group + "/x"}
-	if left, err := hub(t, "Secret", l).Release(t.Context(), l, nil); !strings.Contains(left, "the manager may not") || err != nil {
+	if left, err := hub(t, "Secret", l).release(t.Context(), l, nil); !strings.Contains(left, "the manager may not") || err != nil {
 		t.Errorf("one that had an object which can't be read is let go: %q, %v", left, err)
 	}
 }

@@ -28,7 +28,7 @@ type Options struct {
 	Cache, Reader client.Reader
 	// Kinds that the hub serves.
 	Kinds meta.RESTMapper
-	// Follow has a kind be in the cache, and its changes wake LoadBalancers. It is called until it succeeds, and returns once the cache is filled.
+	// Follow has a kind be in the cache. It is called until it succeeds, and returns once the cache is filled.
 	Follow func(ctx context.Context, kind schema.GroupVersionKind) error
 	Now    func() time.Time
 }
@@ -40,6 +40,8 @@ type Kinds struct {
 	kinds map[schema.GroupKind]*followed
 	// unseen is since when an object's generation hasn't been seen by its provider, by the object's kind, namespace and name.
 	unseen map[string]unseen
+	// watches add a watch for a newly followed kind to each controller. They are set before the manager starts.
+	watches []func(client.Object) error
 }
 
 type unseen struct {
@@ -96,7 +98,7 @@ func (k *Kinds) follow(ctx context.Context, of schema.GroupKind) (schema.GroupVe
 	}
 	kind, t, err := k.served(of)
 	if err == nil && t == nil {
-		if err = k.Follow(ctx, kind); apierrors.IsNotFound(err) || meta.IsNoMatchError(err) { // it was taken away
+		if err = k.watchKind(ctx, kind); apierrors.IsNotFound(err) || meta.IsNoMatchError(err) { // it was taken away
 			t, err = notInstalled(of), nil
 		} else {
 			t, err = refusedBy(err, "following", of.String())

@@ -12,9 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Release deletes the object of a LoadBalancer that is being deleted, as the LoadBalancer's own: be it made for it, or adopted. It says what of
+// release deletes the object of a LoadBalancer that is being deleted, as the LoadBalancer's own: be it made for it, or adopted. It says what of
 // it is still there; "": nothing.
-func (k *Kinds) Release(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (left string, err error) {
+func (k *Kinds) release(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (left string, err error) {
 	of, has := noted(l)
 	if !has {
 		var may bool
@@ -30,8 +30,8 @@ func (k *Kinds) Release(ctx context.Context, l *clusterv1.LoadBalancer, class *v
 	return t.message, nil
 }
 
-// LetGo ends what a LoadBalancer had of provider kinds, which something else serves now.
-func (k *Kinds) LetGo(ctx context.Context, l *clusterv1.LoadBalancer) (left string, err error) {
+// detach ends what a LoadBalancer had of provider kinds, which something else serves now.
+func (k *Kinds) detach(ctx context.Context, l *clusterv1.LoadBalancer) (left string, err error) {
 	of, has := noted(l)
 	if !has {
 		return "", nil

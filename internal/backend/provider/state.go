@@ -2,13 +2,12 @@ package provider
 
 import (
 	"fmt"
-	"net/netip"
 	"regexp"
 	"strings"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/backend/service"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,7 +19,7 @@ const patience = 30 * time.Second
 
 // State is what an object says.
 type State struct {
-	service.State
+	backend.ResourceState
 	// Endpoint that the object has; empty: none yet.
 	Endpoint clusterv1.Endpoint
 	// Conditions of the contract, as the object has them, for the LoadBalancer to show.
@@ -44,7 +43,7 @@ func stopped(t *trouble) State {
 	if t == nil {
 		return State{}
 	}
-	return State{State: service.State{Reason: t.reason, Message: t.message, Again: t.again}}
+	return State{ResourceState: backend.ResourceState{Reason: t.reason, Message: t.message, RequeueAfter: t.again}}
 }
 
 // mirrored are the conditions that a LoadBalancer shows.
@@ -109,12 +108,12 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 			at = out.Endpoint
 		}
 		if at.Host != "" {
-			out.Addresses = []clusterv1.LoadBalancerAddress{addressOf(at.Host)}
+			out.Addresses = []clusterv1.LoadBalancerAddress{backend.AddressOf(at.Host)}
 		}
 	}
 	ready, said := all[contract.ConditionReady]
 	late, again := k.late(of, o, ready)
-	out.Again = again
+	out.RequeueAfter = again
 	switch {
 	case !said:
 		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, fmt.Sprintf("%s has had no word of its provider since %s: wait, or see that its program runs", name, o.GetCreationTimestamp().UTC().Format(time.RFC3339))
@@ -129,9 +128,9 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 	}
 	switch degraded := all[contract.ConditionDegraded]; {
 	case late != "":
-		out.Lack = &diag.Problem{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
+		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
 	case degraded.Status == metav1.ConditionTrue:
-		out.Lack = &diag.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s says %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
+		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s says %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
 	}
 	return out
 }
@@ -170,15 +169,4 @@ func (k *Kinds) forget(namespace string, of reference) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.unseen, of.text(namespace))
-}
-
-func addressOf(host string) clusterv1.LoadBalancerAddress {
-	a, err := netip.ParseAddr(host)
-	switch {
-	case err != nil:
-		return clusterv1.LoadBalancerAddress{Type: clusterv1.AddressTypeHostname, Value: host}
-	case a.Unmap().Is4():
-		return clusterv1.LoadBalancerAddress{Type: clusterv1.AddressTypeIP, Value: a.Unmap().String(), Family: clusterv1.IPv4}
-	}
-	return clusterv1.LoadBalancerAddress{Type: clusterv1.AddressTypeIP, Value: a.String(), Family: clusterv1.IPv6}
 }

@@ -8,6 +8,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -55,8 +56,8 @@ func TestState(t *testing.T) {
 			if len(s.Addresses) > 0 {
 				address = s.Addresses[0].Value
 			}
-			if s.Lack != nil {
-				lacks = s.Lack.Reason
+			if s.Degraded != nil {
+				lacks = s.Degraded.Reason
 			}
 			if address != tt.address || s.Reason != tt.reason || lacks != tt.lacks {
 				t.Errorf("%q, %q, %q: %s", address, s.Reason, lacks, s.Message)
@@ -75,18 +76,18 @@ func TestAProviderThatDoesNotLook(t *testing.T) {
 	now := time.Unix(1000, 0)
 	k := New(Options{Now: func() time.Time { return now }})
 	served := map[string]any{"endpoint": at("192.0.2.1"), "conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)}}
-	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Lack != nil || s.Again != patience {
+	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Degraded != nil || s.RequeueAfter != patience {
 		t.Errorf("at once it says %+v", s)
 	}
 	now = now.Add(patience - time.Second)
-	if s := k.state(foo, object(2, nil, served)); s.Lack != nil || s.Again != time.Second {
+	if s := k.state(foo, object(2, nil, served)); s.Degraded != nil || s.RequeueAfter != time.Second {
 		t.Errorf("a second before it says %+v", s)
 	}
 	now = now.Add(time.Second)
-	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Lack == nil || !strings.Contains(s.Lack.Message, "since its generation 1, and has 2") {
+	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Degraded == nil || !strings.Contains(s.Degraded.Message, "since its generation 1, and has 2") {
 		t.Errorf("then it says %+v", s)
 	}
-	if s := k.state(foo, object(3, nil, served)); s.Lack != nil {
+	if s := k.state(foo, object(3, nil, served)); s.Degraded != nil {
 		t.Errorf("of another generation it says %+v", s)
 	}
 	k.state(foo, object(1, nil, served))
@@ -103,19 +104,19 @@ func TestWhatIsNotReadYetStays(t *testing.T) {
 	k.kinds[foo.GroupKind] = f
 	l := &clusterv1.LoadBalancer{}
 	l.Spec.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: foo.Group, Kind: foo.Kind, Name: foo.Name}
-	l.Status.Addresses = []clusterv1.LoadBalancerAddress{addressOf("192.0.2.1")}
-	s, err := k.Ensure(t.Context(), Wanted{LoadBalancer: l})
+	l.Status.Addresses = []clusterv1.LoadBalancerAddress{backend.AddressOf("192.0.2.1")}
+	s, err := k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 	if err != nil || s.Unread || len(s.Addresses) > 0 || s.Reason != clusterv1.ReasonWaitingForProvider {
 		t.Errorf("it never had the object, and gets %+v, %v", s, err)
 	}
 	l.Annotations = map[string]string{v1alpha1.AnnotationImplementedBy: foo.String()}
-	s, err = k.Ensure(t.Context(), Wanted{LoadBalancer: l})
-	if err != nil || !s.Unread || len(s.Addresses) != 1 || s.Again == 0 {
+	s, err = k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
+	if err != nil || !s.Unread || len(s.Addresses) != 1 || s.RequeueAfter == 0 {
 		t.Errorf("it had the object, and gets %+v, %v", s, err)
 	}
 	f.busy.Unlock()
 	f.trouble, f.until = notInstalled(foo.GroupKind), time.Now().Add(time.Hour)
-	s, err = k.Ensure(t.Context(), Wanted{LoadBalancer: l})
+	s, err = k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 	if err != nil || s.Unread || len(s.Addresses) != 1 || s.Reason != clusterv1.ReasonProviderNotInstalled {
 		t.Errorf("the kind was taken away, and it gets %+v, %v", s, err)
 	}

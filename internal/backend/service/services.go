@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
@@ -45,6 +46,7 @@ type Options struct {
 	// Wake looks again at a LoadBalancer; WakeWaiters at those of a namespace that wait for the ledger.
 	Wake        func(ipam.Ref)
 	WakeWaiters func(namespace string)
+	Now         func() time.Time
 }
 
 // Services writes what LoadBalancers have in the hub. It is safe for concurrent use, but for two calls about one LoadBalancer.
@@ -64,19 +66,19 @@ func New(o Options) *Services {
 	return &Services{Options: o, made: map[ipam.Ref]struct{}{}, taken: map[ipam.Ref]struct{}{}, waiting: map[ipam.Ref]time.Time{}}
 }
 
-// Ensure makes Service and slices as they have to be, and returns what the Service says. Where the whole LoadBalancer is refused, or its
+// ensure makes Service and slices as they have to be, and returns what the Service says. Where the whole LoadBalancer is refused, or its
 // class is gone, the Service stays as it is, and its endpoints go. An error is one of the API server's: try again.
-func (s *Services) Ensure(ctx context.Context, w Wanted) (State, error) {
+func (s *Services) ensure(ctx context.Context, w Wanted) (backend.ResourceState, error) {
 	ref := ipam.Ref{Namespace: w.LoadBalancer.Namespace, Name: w.LoadBalancer.Name}
 	have, err := s.find(ctx, ref)
 	if err != nil {
-		return State{}, err
+		return backend.ResourceState{}, err
 	}
 	_, refused := translate.RefusalOfAll(w.Problems)
 	if refused || w.Class == nil || len(w.ports()) == 0 {
 		s.leave(ref)
 		if have == nil || !madeFor(have, ref.Name) {
-			return State{}, nil
+			return backend.ResourceState{}, nil
 		}
 		return read(have), s.prune(ctx, have, nil)
 	}
@@ -90,9 +92,9 @@ func (s *Services) Ensure(ctx context.Context, w Wanted) (State, error) {
 		return s.state(ctx, ref, have, trouble, err)
 	}
 	out := read(have)
-	out.Lack = lack
+	out.Degraded = lack
 	if missed := unmet(w.LoadBalancer.Spec.Addresses, out.Addresses); missed != "" && len(out.Addresses) > 0 && lack == nil {
-		out.Lack = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "%s is wanted, and the hub's implementation of Services gave another: leave the wish out", missed)
+		out.Degraded = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "%s is wanted, and the hub's implementation of Services gave another: leave the wish out", missed)
 	}
 	if len(out.Addresses) == 0 {
 		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("Service %s/%s of the hub has no address yet: wait, or see its events and the hub's implementation of Services", have.Namespace, have.Name)
@@ -123,15 +125,15 @@ type trouble struct {
 }
 
 // state is what a LoadBalancer has in spite of a trouble. Slices that a Service of somebody else would find are taken away.
-func (s *Services) state(ctx context.Context, ref ipam.Ref, have *corev1.Service, t *trouble, err error) (State, error) {
+func (s *Services) state(ctx context.Context, ref ipam.Ref, have *corev1.Service, t *trouble, err error) (backend.ResourceState, error) {
 	if err != nil {
-		return State{}, err
+		return backend.ResourceState{}, err
 	}
-	out := State{}
+	out := backend.ResourceState{}
 	if have != nil && !t.foreign {
 		out = read(have)
 	}
-	out.Reason, out.Message, out.Again = t.reason, t.message, t.again
+	out.Reason, out.Message, out.RequeueAfter = t.reason, t.message, t.again
 	if t.foreign {
 		return out, s.prune(ctx, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: NameOf(ref.Name)}}, nil)
 	}
@@ -233,8 +235,8 @@ func (s *Services) foreign(ref ipam.Ref, have *corev1.Service) *trouble {
 	}
 }
 
-// Release takes away what was made for a LoadBalancer. It says what of it is still there; "" : nothing, and nothing will be.
-func (s *Services) Release(ctx context.Context, ref ipam.Ref) (left string, err error) {
+// release takes away what was made for a LoadBalancer. It says what of it is still there; "" : nothing, and nothing will be.
+func (s *Services) release(ctx context.Context, ref ipam.Ref) (left string, err error) {
 	s.leave(ref)
 	if !s.Has(ref) {
 		return "", nil
@@ -259,13 +261,4 @@ func (s *Services) Release(ctx context.Context, ref ipam.Ref) (left string, err 
 	}
 	s.forget(ref)
 	return "", nil
-}
-
-// Orphaned says whether a LoadBalancer that the cache doesn't know is gone indeed. What was made for it goes then.
-func (s *Services) Orphaned(ctx context.Context, ref ipam.Ref) (bool, error) {
-	err := s.Reader.Get(ctx, types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}, &clusterv1.LoadBalancer{})
-	if client.IgnoreNotFound(err) != nil {
-		return false, fmt.Errorf("reading LoadBalancer %s: %w", ref, err)
-	}
-	return apierrors.IsNotFound(err), nil
 }

@@ -11,6 +11,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
@@ -35,7 +36,7 @@ func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class
 	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsFollowed)
 	again := reconcile.Result{}
 	if !contract.IsMoving(l) {
-		by, _ := r.witness(l, class, nil) // where it is not known who, every proxy
+		by, _ := r.observer(l, class, nil) // where it is not known who, every proxy
 		left, err := r.clear(ctx, of, translate.KindOf(l), by)
 		if apierrors.IsForbidden(err) {
 			left, err = fmt.Sprintf("%s may not write what is to be taken away: apply %s (%v)", r.who().Name, r.rights(translate.KindOf(l)), err), nil
@@ -78,7 +79,8 @@ func (r *Reconciler) vanished(ctx context.Context, of types.NamespacedName) erro
 	if why := r.mute(); why != "" && r.fresh(of) {
 		left = why
 	} else {
-		left, err = r.clear(ctx, of, "", r.everyProxy())
+		by, _ := r.observer(&clusterv1.LoadBalancer{}, nil, nil) // Its backend is no longer known.
+		left, err = r.clear(ctx, of, "", by)
 	}
 	if err == nil && left != "" {
 		r.Logger.Info("what is left of a LoadBalancer that is gone stays for now", "loadbalancer", of.String(), "why", left)
@@ -133,8 +135,8 @@ func traced(kind rules.Kind, of types.NamespacedName, o object) bool {
 
 // clear takes all that is a LoadBalancer's off the objects that its targets are made from, or were, then its TargetGroups, and says what
 // it had to leave as it is; "": nothing. kind is theirs as far as the LoadBalancer says; "": it doesn't.
-func (r *Reconciler) clear(ctx context.Context, of types.NamespacedName, kind rules.Kind, by witness) (string, error) {
-	if why := by.keeps(); why != "" {
+func (r *Reconciler) clear(ctx context.Context, of types.NamespacedName, kind rules.Kind, by backend.TargetObserver) (string, error) {
+	if why := by.State().CleanupBlocked; why != "" {
 		return why, nil
 	}
 	groups, _, err := r.generated(ctx, r.Client, of)

@@ -10,7 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
@@ -48,13 +48,10 @@ type Options struct {
 	Client        client.Client
 	Cache, Reader client.Reader
 	Clusters      Clusters
-	// Elsewhere speaks for the proxies where the hub is another cluster than the Machines'; then there is no Fleet, and nobody is Asked.
+	// Elsewhere speaks for the proxies where the hub is another cluster than the Machines'; then there is no Fleet, and no Backends.
 	Elsewhere Elsewhere
 	Fleet     *proxytracker.Fleet
-	// Asked are the proxies that may have connections to a TargetGroup's targets, sorted by name.
-	Asked func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
-	// Providers' objects are the witness where one serves; nil: none does.
-	Providers Providers
+	Backends  backend.Registry
 	// Versions of TargetGroups.
 	Versions *kube.Versions
 	Events   kube.Recorder[*clusterv1.LoadBalancer]
@@ -72,7 +69,7 @@ type Reconciler struct {
 	known map[types.NamespacedName]known
 	// leaving is since when a Machine, by its UID, is to leave a LoadBalancer.
 	leaving map[leaver]time.Time
-	pins    map[pin]pinned
+	pins    map[pin]*pinned
 	// missed is when a LoadBalancer was first missed of which something is left.
 	missed map[types.NamespacedName]time.Time
 	// pools by who of them lives, as it was last seen.
@@ -96,7 +93,7 @@ type leaver struct {
 // New returns a reconciler that hears of changes in the fleet.
 func New(o Options) *Reconciler {
 	r := &Reconciler{
-		Options: o, Queue: &kube.Queue{}, known: map[types.NamespacedName]known{}, leaving: map[leaver]time.Time{}, pins: map[pin]pinned{}, pools: map[string]string{}, missed: map[types.NamespacedName]time.Time{},
+		Options: o, Queue: &kube.Queue{}, known: map[types.NamespacedName]known{}, leaving: map[leaver]time.Time{}, pins: map[pin]*pinned{}, pools: map[string]string{}, missed: map[types.NamespacedName]time.Time{},
 		seen: map[rules.Kind]sight{}, wanted: make(chan struct{}, 1),
 	}
 	if o.Fleet != nil {
@@ -136,7 +133,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			return reconcile.Result{}, err
 		}
 	}
-	v, err := r.view(ctx, l, class, kind, source{r.Cache, r.Client})
+	v, err := r.view(ctx, l, class, kind, readers{r.Cache, r.Client})
 	if err != nil {
 		return reconcile.Result{}, err
 	}
@@ -147,7 +144,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	var failed error
 	if plan.Changes(v.Facts) || v.unlabelled() || len(others) > 0 {
-		if v, err = r.view(ctx, l, class, kind, source{r.Reader, r.Reader}); err != nil {
+		if v, err = r.view(ctx, l, class, kind, readers{r.Reader, r.Reader}); err != nil {
 			return reconcile.Result{}, err
 		}
 		plan = machines.Make(v.Facts)
@@ -245,14 +242,14 @@ func unknownKind(l *clusterv1.LoadBalancer) error {
 func (r *Reconciler) remember(of types.NamespacedName, v *view, plan *machines.Plan) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	k := known{pool: v.witness.pool()}
+	k := known{pool: v.observer.State().ProxyPool}
 	again := time.Duration(0)
 	within := func(d time.Duration) {
 		if d > 0 && (again == 0 || d < again) {
 			again = d
 		}
 	}
-	within(v.witness.again())
+	within(v.observer.State().RequeueAfter)
 	if v.problem != nil {
 		within(lookAgain)
 	}
@@ -274,9 +271,6 @@ func (r *Reconciler) remember(of types.NamespacedName, v *view, plan *machines.P
 	r.known[of] = k
 	return again
 }
-
-// StandsStill says that nothing of a LoadBalancer is followed for now, so that no time counts as waited.
-func (r *Reconciler) StandsStill(of types.NamespacedName) { r.forget(of) }
 
 func (r *Reconciler) forget(of types.NamespacedName) {
 	r.mu.Lock()

@@ -8,19 +8,21 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/backend/service"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
-	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/kube"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // A target goes when no EndpointSlice has it ready, whosever, and its connections had their time since; what was seen of it
 // before it was to drain, or while it was ready again, doesn't count.
 func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, pins: map[pin]pinned{}}
+	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, pins: map[pin]*pinned{}}
 	of := types.NamespacedName{Namespace: "ns", Name: "api"}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", ResourceVersion: "1", Generation: 1}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1", "fd00::1"}, State: v1alpha1.TargetDraining}}
@@ -31,17 +33,14 @@ func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 		}
 	}
 	sees := func(slices ...discoveryv1.EndpointSlice) (rules.Sight, time.Duration) {
-		e := &endpoints{
-			of: of, service: "api", settle: time.Minute, now: r.Now, quiet: func(g *v1alpha1.TargetGroup, t *v1alpha1.Target, ready bool) time.Time {
-				return r.quiet(of, g, t, ready)
-			},
-			list: func(context.Context) ([]discoveryv1.EndpointSlice, error) { return slices, nil },
-		}
-		seen, err := e.sees(t.Context(), g, func(t *v1alpha1.Target) entry { return r.since(of, g, t) })
+		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: of.Namespace, Name: of.Name}}
+		l.Spec.DrainTimeout = &metav1.Duration{Duration: time.Minute}
+		e := service.New(service.Options{Reader: sliceReader{items: slices}, Now: r.Now}).Targets(backend.TargetRequest{LoadBalancer: l, Class: &v1alpha1.LoadBalancerClass{}})
+		seen, err := e.Observe(t.Context(), g, func(t *v1alpha1.Target) *backend.TargetEntry { return r.since(of, g, t) })
 		if err != nil {
 			t.Fatal(err)
 		}
-		return seen(0), e.again()
+		return seen(0), e.State().RequeueAfter
 	}
 	yes, no := true, false
 	for _, step := range []struct {
@@ -78,53 +77,12 @@ func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 	}
 }
 
-// A target is active where its own EndpointSlice has it ready.
-func TestAServicesTargetsServeByItsOwnEndpointSlices(t *testing.T) {
-	yes, no := true, false
-	slice := func(owner string, ready *bool) discoveryv1.EndpointSlice {
-		return discoveryv1.EndpointSlice{
-			ObjectMeta: metav1.ObjectMeta{Name: "s", Labels: map[string]string{v1alpha1.LabelFor: owner}},
-			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: ready}}},
-		}
-	}
-	for name, c := range map[string]struct {
-		slices  []discoveryv1.EndpointSlice
-		ready   *bool
-		healthy int
-		why     string
-	}{
-		"ready":              {slices: []discoveryv1.EndpointSlice{slice("api", &yes)}, healthy: 1},
-		"listed nowhere":     {why: "no EndpointSlice lists it"},
-		"by somebody else":   {slices: []discoveryv1.EndpointSlice{slice("", &yes)}, why: "no EndpointSlice lists it"},
-		"its Cluster says":   {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, ready: &no, why: "see the conditions"},
-		"nobody says":        {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, why: "EndpointSlice s"},
-		"all are used, open": {slices: []discoveryv1.EndpointSlice{slice("api", &yes)}, ready: &no, healthy: 1},
-	} {
-		e := &endpoints{of: types.NamespacedName{Namespace: "ns", Name: "api"}, service: "api", slices: c.slices}
-		s := e.serves(&v1alpha1.TargetGroup{}, &v1alpha1.Target{Addresses: []string{"10.0.0.1"}, Ready: c.ready})
-		if s.Healthy != c.healthy || s.Live != 1 || s.Unhealthy != 1-c.healthy || !strings.Contains(s.Why, c.why) {
-			t.Errorf("%s: %+v", name, s)
-		}
-	}
+type sliceReader struct {
+	client.Reader
+	items []discoveryv1.EndpointSlice
 }
 
-// Connections have the LoadBalancer's time, else the class's, else five minutes; where they are never cut, maxWait.
-func TestConnectionsHaveTheirTime(t *testing.T) {
-	d := func(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }
-	for _, c := range []struct {
-		own, class, maxWait *metav1.Duration
-		want                time.Duration
-	}{
-		{want: 5 * time.Minute},
-		{class: d(time.Minute), want: time.Minute},
-		{own: d(time.Second), class: d(time.Minute), want: time.Second},
-		{own: d(0), want: machines.DefaultMaxWait},
-		{class: d(0), maxWait: d(time.Hour), want: time.Hour},
-	} {
-		l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod", DrainTimeout: c.own, MachineHooks: &clusterv1.MachineHooks{MaxWait: c.maxWait}}}
-		class := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &v1alpha1.ClassDefaults{DrainTimeout: c.class}}}
-		if got := settle(l, class); got != c.want {
-			t.Errorf("%+v: %s", c, got)
-		}
-	}
+func (r sliceReader) List(_ context.Context, list client.ObjectList, _ ...client.ListOption) error {
+	list.(*discoveryv1.EndpointSliceList).Items = r.items
+	return nil
 }

@@ -9,6 +9,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/backend/proxy"
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
@@ -110,7 +112,10 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 			r := New(Options{
 				Logger: quiet, Client: lagging{server, cache}, Cache: cache, Reader: server, Clusters: oneCluster{}, Versions: kube.NewVersions(), Now: time.Now,
 				Fleet: proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
-				Asked: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{gone}, nil },
+				Backends: backend.Registry{proxy.New(proxy.Options{
+					Fleet:      proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
+					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{gone}, nil },
+				})},
 			})
 			r.Watches(rules.Machines, machineKind)
 			_, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Namespace: "ns", Name: "api"}})

@@ -10,6 +10,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
@@ -24,18 +25,17 @@ import (
 type view struct {
 	machines.Facts
 	// problem; nil: there is none.
-	problem *diag.Problem
-	// witness of what becomes of the members.
-	witness witness
+	problem  *diag.Problem
+	observer backend.TargetObserver
 	// objects that targets are made from, by their UIDs; they may be shared with the cache.
 	objects map[string]client.Object
 	// label: the Cluster calls this LoadBalancer its control plane's, whose Machines are to be labelled so.
 	label bool
 }
 
-// source is whom a round reads Machines or Nodes, and TargetGroups from. What is written is decided by both as they are: a cache that lacks that a
+// readers are whom a round reads Machines or Nodes, and TargetGroups from. What is written is decided by both as they are: a cache that lacks that a
 // target serves again would have its hook lifted for what was said before.
-type source struct{ machines, groups client.Reader }
+type readers struct{ machines, groups client.Reader }
 
 // stop has all stand still, and says why. What comes first is said.
 func (v *view) stop(reason, message string) {
@@ -45,12 +45,12 @@ func (v *view) stop(reason, message string) {
 }
 
 // view reads what there is; objects of the kind and TargetGroups from whom it is told.
-func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, kind rules.Kind, from source) (*view, error) {
+func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, kind rules.Kind, from readers) (*view, error) {
 	v := &view{Facts: machines.Facts{LoadBalancer: l, Kind: kind, Shared: machines.Held(kind, l), Selects: func(*machines.Machine) bool { return false }}}
 	health := translate.BackendOf(l, class).Health
 	v.Unchecked, v.Asks = health == translate.HealthFromReadiness, health == translate.HealthFromAnnotations
 	var unknown *diag.Problem
-	v.witness, unknown = r.witness(l, class, func(uid string) (map[string]string, bool) {
+	v.observer, unknown = r.observer(l, class, func(uid string) (map[string]string, bool) {
 		if o := v.objects[uid]; o != nil {
 			return o.GetAnnotations(), true
 		}
@@ -72,7 +72,7 @@ func (r *Reconciler) view(ctx context.Context, l *clusterv1.LoadBalancer, class 
 	}
 	var strays []string
 	var err error
-	if v.Groups, strays, err = r.groups(ctx, from.groups, l, v.witness); err != nil {
+	if v.Groups, strays, err = r.groups(ctx, from.groups, l, v.observer); err != nil {
 		return nil, err
 	}
 	if len(strays) > 0 {
@@ -106,7 +106,7 @@ func (v *view) ofNodes() {
 		v.problem = cmp.Or(v.problem, &diag.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
 		v.Selects = func(m *machines.Machine) bool { return v.Kept(m) && !rules.Excluded(m.Labels) }
 	}
-	if why := v.witness.still(); why != "" {
+	if why := v.observer.State().Paused; why != "" {
 		v.stop(clusterv1.ReasonStandsStill, why)
 	}
 }
@@ -152,7 +152,7 @@ func (r *Reconciler) ofCluster(ctx context.Context, v *view) (err error) {
 	}
 	v.Shared.ClusterLeaving = c.Leaving
 	v.label = c.Named == l.Name && !c.Leaving
-	if why := v.witness.still(); why != "" {
+	if why := v.observer.State().Paused; why != "" {
 		v.stop(clusterv1.ReasonStandsStill, why)
 	}
 	if c.Unread != nil && v.problem == nil {
@@ -200,7 +200,7 @@ func generated(g *v1alpha1.TargetGroup) bool {
 }
 
 // groups are those as a Plan needs them, and the strays.
-func (r *Reconciler) groups(ctx context.Context, from client.Reader, l *clusterv1.LoadBalancer, by witness) ([]machines.Group, []string, error) {
+func (r *Reconciler) groups(ctx context.Context, from client.Reader, l *clusterv1.LoadBalancer, by backend.TargetObserver) ([]machines.Group, []string, error) {
 	of := client.ObjectKeyFromObject(l)
 	all, strays, err := r.generated(ctx, from, of)
 	if err != nil {
@@ -212,7 +212,7 @@ func (r *Reconciler) groups(ctx context.Context, from client.Reader, l *clusterv
 	}
 	out := make([]machines.Group, last+1)
 	for number, g := range all {
-		sees, err := by.sees(ctx, g, func(t *v1alpha1.Target) entry { return r.since(of, g, t) })
+		sees, err := by.Observe(ctx, g, func(t *v1alpha1.Target) *backend.TargetEntry { return r.since(of, g, t) })
 		if err != nil {
 			return nil, nil, err
 		}
@@ -229,28 +229,26 @@ type pin struct {
 
 type pinned struct {
 	content string
-	entry
+	backend.TargetEntry
 	// last generation in which it was seen.
 	last int64
-	// quiet is since when no EndpointSlice has it ready though it drains; zero: one has, or it isn't known.
-	quiet time.Time
 }
 
 // since is when a target was first seen as it stands in a TargetGroup now. Another target's change doesn't move it: what was
 // said of this one holds.
-func (r *Reconciler) since(of types.NamespacedName, g *v1alpha1.TargetGroup, t *v1alpha1.Target) entry {
+func (r *Reconciler) since(of types.NamespacedName, g *v1alpha1.TargetGroup, t *v1alpha1.Target) *backend.TargetEntry {
 	version := r.Versions.Of(g)
 	content := string(t.State) + " " + strings.Join(t.Addresses, ",")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k := pin{of, string(g.UID), t.UID}
 	p, ok := r.pins[k]
-	if !ok || p.content != content || p.version > version || g.Generation > p.last+1 {
-		p.entry, p.quiet = entry{version, g.Generation, r.Now()}, time.Time{} // what was between two generations that weren't seen one after the other isn't known
+	if !ok || p.content != content || p.Version > version || g.Generation > p.last+1 {
+		p = &pinned{TargetEntry: backend.TargetEntry{Version: version, Generation: g.Generation}} // what was between two generations that weren't seen one after the other isn't known
 	}
 	p.content, p.last = content, g.Generation
 	r.pins[k] = p
-	return p.entry
+	return &p.TargetEntry
 }
 
 // waited says for how long Machines are to leave, as rules.Wait counts, by this manager's clock, and notes those that are new.

@@ -9,7 +9,6 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
-	"fairlead.dev/fairlead/internal/backend/service"
 	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/capi/machines"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
@@ -129,16 +128,6 @@ func OfGroup(_ context.Context, o client.Object) []reconcile.Request {
 		return []reconcile.Request{request(o.GetNamespace(), name)}
 	}
 	return nil
-}
-
-// OfSlice names the LoadBalancer of Machines that an EndpointSlice was made for.
-func (r *Reconciler) OfSlice(ctx context.Context, o client.Object) []reconcile.Request {
-	l := &clusterv1.LoadBalancer{}
-	of := types.NamespacedName{Namespace: o.GetNamespace(), Name: service.LoadBalancerOf(o)}
-	if err := r.Client.Get(ctx, of, l); err != nil || !Concerns(l) { // one that isn't there yet is looked at when it comes
-		return nil
-	}
-	return []reconcile.Request{{NamespacedName: of}}
 }
 
 func request(namespace, name string) reconcile.Request {

@@ -2,12 +2,11 @@ package loadbalancer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
@@ -21,24 +20,17 @@ import (
 // release gives up what a LoadBalancer holds, then lets it go.
 func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (reconcile.Result, error) {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
-	r.forget(ref)
-	if _, moves := l.Annotations[clusterv1.MoveAnnotation]; moves {
-		moved, err := r.Keeper.Move(ctx, ref)
-		if err != nil {
-			return reconcile.Result{}, err
-		}
-		if len(moved) > 0 {
-			r.Logger.Info("moved to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
-		}
-	}
-	if left, err := r.Services.Release(ctx, ref); err != nil || left != "" {
-		return reconcile.Result{}, errors.Join(err, r.sayLeft(ctx, l, left))
-	}
-	if left, err := r.releaseProvider(ctx, l); err != nil || left != "" {
-		return again(left), errors.Join(err, r.sayLeft(ctx, l, left))
-	}
-	if err := r.Keeper.Release(ctx, ref); err != nil {
+	in, err := r.inputs(ctx, l)
+	if err != nil {
 		return reconcile.Result{}, err
+	}
+	for _, b := range r.Backends {
+		switch wait, err := b.Delete(ctx, in); {
+		case err != nil:
+			return reconcile.Result{}, err
+		case wait.Reason != "":
+			return reconcile.Result{RequeueAfter: wait.RequeueAfter}, r.reportBlocked(ctx, l, wait)
+		}
 	}
 	if !controllerutil.ContainsFinalizer(l, clusterv1.Finalizer) {
 		return reconcile.Result{}, r.sayReleased(ctx, l)
@@ -53,32 +45,10 @@ func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (re
 	return reconcile.Result{}, nil
 }
 
-// standsStill says that nothing may be given up now: proxies serve on what they had before the hub changed, and go back
-// to the hub when the ledger grants just that. The LoadBalancer says so.
-func (r *Reconciler) standsStill(ctx context.Context, l *clusterv1.LoadBalancer) (bool, error) {
-	for _, e := range r.Keeper.HeldBy(ipam.Ref{Namespace: l.Namespace, Name: l.Name}) {
-		frozen := r.Keeper.FrozenBy(e.Pool)
-		if len(frozen) == 0 || e.Phase != ipam.Granted {
-			continue
-		}
-		next := l.DeepCopy()
-		conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonHubChanged,
-			diag.Sentence("it is being deleted, and can't be released yet. "+ack.FrozenText(frozen)))
-		if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
-			return true, fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
-		}
-		return true, nil
-	}
-	return false, nil
-}
-
-// sayLeft says what a LoadBalancer that is being deleted waits for; "": nothing.
-func (r *Reconciler) sayLeft(ctx context.Context, l *clusterv1.LoadBalancer, left string) error {
-	if left == "" {
-		return nil
-	}
+// reportBlocked records in the Ready condition why the deletion is waiting.
+func (r *Reconciler) reportBlocked(ctx context.Context, l *clusterv1.LoadBalancer, wait backend.Wait) error {
 	next := l.DeepCopy()
-	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting, diag.Sentence(left))
+	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, wait.Reason, diag.Sentence(wait.Message))
 	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}

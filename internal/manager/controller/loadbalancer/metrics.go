@@ -15,8 +15,6 @@ type Metrics struct {
 	states map[ipam.Ref]string
 
 	loadBalancers *prometheus.GaugeVec
-	failures      *prometheus.CounterVec
-	grantSeconds  prometheus.Histogram
 	readySeconds  prometheus.Histogram
 }
 
@@ -27,19 +25,12 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		loadBalancers: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_loadbalancers", Help: "LoadBalancers by the reason of their condition Ready.",
 		}, []string{"reason"}),
-		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_grant_failures_total", Help: "Decisions that granted no address, by reason.",
-		}, []string{"reason"}),
-		grantSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fairlead_grant_seconds", Help: "Time from a LoadBalancer's turn to its written grant.",
-			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
-		}),
 		readySeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "fairlead_programmed_seconds", Help: "Time from a LoadBalancer's creation, to the second, until its status says Programmed.",
 			Buckets: prometheus.ExponentialBuckets(0.05, 2, 14),
 		}),
 	}
-	reg.MustRegister(m.loadBalancers, m.failures, m.grantSeconds, m.readySeconds)
+	reg.MustRegister(m.loadBalancers, m.readySeconds)
 	return m
 }
 
@@ -70,18 +61,6 @@ func (m *Metrics) forget(r ipam.Ref) {
 	if old, known := m.states[r]; known {
 		m.loadBalancers.WithLabelValues(old).Dec()
 		delete(m.states, r)
-	}
-}
-
-func (m *Metrics) failed(reason string) {
-	if m != nil {
-		m.failures.WithLabelValues(reason).Inc()
-	}
-}
-
-func (m *Metrics) granted(d time.Duration) {
-	if m != nil {
-		m.grantSeconds.Observe(d.Seconds())
 	}
 }
 

@@ -1,0 +1,153 @@
+// Package backend defines the interface between the manager's controllers and the systems that
+// implement LoadBalancers, and builds the LoadBalancer status from what a backend reports.
+//
+// To add a backend type, add its field to LoadBalancerClassSpec, declare its capabilities in
+// translate.BackendOfClass, implement Backend in a subpackage, and register it in package manager.
+package backend
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+)
+
+// Backend implements the LoadBalancers of one type. Its methods are called concurrently, but only
+// one of Ensure, Release, Delete and Forget runs at a time for a given LoadBalancer.
+type Backend interface {
+	Type() translate.BackendType
+	// Claim reports whether the backend stays responsible for a LoadBalancer that no longer selects it.
+	Claim(*Request) Claim
+	// Ensure creates or updates the resources of a LoadBalancer. It is also called for invalid
+	// LoadBalancers, which keep their addresses. It may patch Request.LoadBalancer in place.
+	Ensure(context.Context, *Request) (Status, error)
+	// Release frees the resources of a LoadBalancer that another backend implements. It runs in every
+	// reconcile, so it must be cheap when there is nothing to free.
+	Release(context.Context, *Request) (Wait, error)
+	// Delete frees the resources of a LoadBalancer that is being deleted, whichever backend it selects.
+	Delete(context.Context, *Request) (Wait, error)
+	// Forget cleans up after a LoadBalancer that is missing from the cache.
+	Forget(context.Context, ipam.Ref) error
+	// Targets returns an observer that is valid for one reconcile.
+	Targets(TargetRequest) TargetObserver
+}
+
+// Watcher is a Backend that needs its own watches.
+type Watcher interface {
+	// Watch enqueues a LoadBalancer in c when the result of Ensure may have changed.
+	Watch(m *setup.Manager, c controller.Controller) error
+	// WatchTargets enqueues a matching LoadBalancer in c when its target status may have changed.
+	WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error
+}
+
+// Primer is a Backend that must see all of its LoadBalancers before the first call to Ensure.
+type Primer interface {
+	Prime([]*Request)
+}
+
+// Claim is the responsibility that a backend keeps for a LoadBalancer that no longer selects it.
+type Claim int
+
+const (
+	// ClaimNone leaves the LoadBalancer to other backends.
+	ClaimNone Claim = iota
+	// ClaimResources keeps the LoadBalancer, and thus its address, while its class is missing.
+	ClaimResources
+	// ClaimTargets also keeps reporting the target status until Release completes.
+	ClaimTargets
+)
+
+// Wait describes an unfinished Release or Delete. The zero value means that there is nothing to wait for.
+type Wait struct {
+	// Reason and Message block the next step if Reason is set. During deletion they appear in the
+	// Ready condition.
+	Reason, Message string
+	// RequeueAfter is zero if a watch reports progress.
+	RequeueAfter time.Duration
+}
+
+// Deleting blocks deletion with the given message, unless the message is empty.
+func Deleting(message string, requeueAfter time.Duration) Wait {
+	if message == "" {
+		return Wait{}
+	}
+	return Wait{Reason: clusterv1.ReasonDeleting, Message: message, RequeueAfter: requeueAfter}
+}
+
+// Request is a LoadBalancer and the objects that it depends on.
+type Request struct {
+	LoadBalancer *clusterv1.LoadBalancer
+	// Class is nil if it does not exist or the LoadBalancer needs none.
+	Class *v1alpha1.LoadBalancerClass
+	// Tenant is nil in a namespace of the hub's operator.
+	Tenant          *v1alpha1.Tenant
+	NamespaceLabels map[string]string
+	// Problems is the result of translate.Validate.
+	Problems []lb.Problem
+	// Selection is only set for Ensure and Release.
+	Selection
+}
+
+// Selection summarizes the targets that a LoadBalancer selects.
+type Selection struct {
+	Selector, TargetKind string
+	// Resolved is the kind from which the TargetGroups are generated, or empty if they are selected directly.
+	Resolved lifecycle.Kind
+	// Groups are sorted by name and shared with the cache.
+	Groups []v1alpha1.TargetGroup
+	// Empty is true if no group has a serving target.
+	Empty bool
+	// Unusable is set if every target is rejected.
+	Unusable *diag.Problem
+}
+
+// Ref returns the namespace and name of the LoadBalancer.
+func (r *Request) Ref() ipam.Ref {
+	return ipam.Ref{Namespace: r.LoadBalancer.Namespace, Name: r.LoadBalancer.Name}
+}
+
+// Rejected reports whether validation rejected every port.
+func (r *Request) Rejected() bool {
+	_, rejected := refusedAll(r.Problems, translate.Ports(r.LoadBalancer))
+	return rejected
+}
+
+// Registry lists the backends in the order in which they are released. The first is the default:
+// it handles the LoadBalancers that no other backend accepts.
+type Registry []Backend
+
+// For returns the backend that implements a LoadBalancer.
+func (r Registry) For(req *Request) Backend {
+	selected := translate.BackendOf(req.LoadBalancer, req.Class)
+	for _, b := range r {
+		if b.Type() == selected.Type && (req.Tenant == nil || !selected.OperatorOnly) {
+			return b
+		}
+	}
+	for _, b := range r {
+		if req.Class == nil && b.Claim(req) != ClaimNone {
+			return b
+		}
+	}
+	return r[0]
+}
+
+// UsesGroup reports whether a LoadBalancer selects a TargetGroup or still lists it in its status.
+func UsesGroup(l *clusterv1.LoadBalancer, g metav1.Object) bool {
+	if slices.ContainsFunc(l.Status.Targets, func(t clusterv1.TargetStatus) bool { return t.Name == g.GetName() }) {
+		return true
+	}
+	s, err := translate.Selector(l)
+	return err == nil && s.Matches(labels.Set(g.GetLabels()))
+}

@@ -1,0 +1,75 @@
+// Package external is the backend of hooksOnly classes. Another system manages the load balancer and
+// reports the state of each Machine in an annotation.
+package external
+
+import (
+	"context"
+	"fmt"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+// Backend creates no resources.
+type Backend struct{}
+
+// Type implements backend.Backend.
+func (Backend) Type() translate.BackendType { return translate.BackendExternal }
+
+// Claim implements backend.Backend.
+func (Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
+
+// Ensure reports the LoadBalancer as ready, with the address in spec.endpoint.
+func (Backend) Ensure(_ context.Context, req *backend.Request) (backend.Status, error) {
+	ref := req.Class.Spec.HooksOnly.InfrastructureRef
+	s := backend.Status{
+		Allocated:  backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("whoever manages %s %s gives the address", ref.Kind, ref.Name)),
+		Programmed: backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("nobody here looks whether %s %s serves", ref.Kind, ref.Name)),
+		Ports:      req.PortStatuses(nil),
+	}
+	if e := req.LoadBalancer.Spec.Endpoint; e != nil && e.Host != "" {
+		s.Addresses = append(s.Addresses, backend.AddressOf(e.Host))
+	}
+	return s, nil
+}
+
+// Release implements backend.Backend.
+func (Backend) Release(context.Context, *backend.Request) (backend.Wait, error) {
+	return backend.Wait{}, nil
+}
+
+// Delete implements backend.Backend.
+func (Backend) Delete(context.Context, *backend.Request) (backend.Wait, error) {
+	return backend.Wait{}, nil
+}
+
+// Forget implements backend.Backend.
+func (Backend) Forget(context.Context, ipam.Ref) error { return nil }
+
+// Targets implements backend.Backend.
+func (Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
+	ref := req.Class.Spec.HooksOnly.InfrastructureRef
+	return &observer{TargetRequest: req, who: fmt.Sprintf("whoever manages %s %s", ref.Kind, ref.Name)}
+}
+
+// observer reads the annotations of Machines. A draining target whose Machine no longer exists is gone.
+type observer struct {
+	backend.TargetRequest
+	who string
+}
+
+func (*observer) State() backend.ObserverState { return backend.ObserverState{} }
+
+func (o *observer) Observe(_ context.Context, g *v1alpha1.TargetGroup, _ func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.Sight, error) {
+	return func(at int) lifecycle.Sight {
+		has, there := o.Annotations(g.Spec.Targets[at].UID)
+		if !there && g.Drains(at) {
+			return lifecycle.Sight{By: o.who, Gone: true}
+		}
+		return lifecycle.Answered(has, o.LoadBalancer.Name, o.who, g.Drains(at))
+	}, nil
+}

@@ -1,0 +1,125 @@
+package provider
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/translate"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// releasePollInterval is how often an unfinished release is checked.
+const releasePollInterval = 10 * time.Second
+
+var _ backend.Watcher = (*Kinds)(nil)
+
+// Type implements backend.Backend.
+func (k *Kinds) Type() translate.BackendType { return translate.BackendProvider }
+
+// Claim ignores the annotation in Tenant namespaces, where a tenant could forge it.
+func (k *Kinds) Claim(req *backend.Request) backend.Claim {
+	if req.Tenant == nil && Has(req.LoadBalancer) {
+		return backend.ClaimTargets
+	}
+	return backend.ClaimNone
+}
+
+// Ensure implements backend.Backend.
+func (k *Kinds) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
+	state, err := k.ensure(ctx, req)
+	if err != nil || state.Unread {
+		return backend.Status{Unchanged: true, RequeueAfter: state.RequeueAfter}, err
+	}
+	invalid, err := k.pull(ctx, req.LoadBalancer, state.Endpoint)
+	state.Degraded = cmp.Or(state.Degraded, invalid)
+	status := state.Status(req)
+	status.Conditions = state.Conditions
+	return status, err
+}
+
+// Release detaches the provider object without blocking the new backend.
+func (k *Kinds) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	if k.Claim(req) == backend.ClaimNone {
+		return backend.Wait{}, nil
+	}
+	if left, err := k.detach(ctx, req.LoadBalancer); err != nil || left == "" {
+		return backend.Wait{}, err
+	}
+	return backend.Wait{RequeueAfter: releasePollInterval}, nil
+}
+
+// Delete deletes the provider object, unless the LoadBalancer is moving to another hub.
+func (k *Kinds) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	l := req.LoadBalancer
+	selected := req.Tenant == nil && translate.BackendOf(l, req.Class).Type == k.Type()
+	if contract.IsMoving(l) || !Has(l) && !selected {
+		return backend.Wait{}, nil
+	}
+	left, err := k.Still(ctx, l)
+	if err == nil && left == "" {
+		left, err = k.release(ctx, l, req.Class)
+	}
+	return backend.Deleting(left, releasePollInterval), err
+}
+
+// Forget leaves the provider object to the garbage collector.
+func (k *Kinds) Forget(context.Context, ipam.Ref) error { return nil }
+
+// Watch implements backend.Watcher.
+func (k *Kinds) Watch(m *setup.Manager, c controller.Controller) error {
+	return k.WatchTargets(m, c, func(*clusterv1.LoadBalancer) bool { return true })
+}
+
+// WatchTargets registers c for the watch that starts when a kind is first used.
+func (k *Kinds) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
+	k.watches = append(k.watches, func(kind client.Object) error {
+		return c.Watch(m.Kind(kind, func(ctx context.Context, o client.Object) []reconcile.Request {
+			name := OwnerOf(o)
+			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return (l.Name == name || Refers(l, o)) && match(l) })
+		}))
+	})
+	return nil
+}
+
+func (k *Kinds) watchKind(ctx context.Context, kind schema.GroupVersionKind) error {
+	if err := k.Follow(ctx, kind); err != nil {
+		return err
+	}
+	for _, watch := range k.watches {
+		if err := watch(setup.Unstructured(kind)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pull writes the endpoint that the provider object has to a LoadBalancer that says none. lack is why that can't be.
+func (k *Kinds) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (lack *diag.Problem, err error) {
+	if e.Host == "" || l.Spec.Endpoint != nil && (l.Spec.Endpoint.Host != "" || l.Spec.Endpoint.Port != 0) {
+		return nil, nil
+	}
+	next := l.DeepCopy()
+	next.Spec.Endpoint = &e
+	err = k.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
+	switch {
+	case apierrors.IsInvalid(err):
+		return &diag.Problem{Reason: clusterv1.ReasonEndpointDiffers, Message: fmt.Sprintf("the provider object's endpoint can be no LoadBalancer's, set spec.endpoint: %v", err)}, nil
+	case err != nil:
+		return nil, fmt.Errorf("noting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+	}
+	*l = *next
+	return nil, nil
+}

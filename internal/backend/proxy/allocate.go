@@ -1,0 +1,146 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/translate"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// grant asks the ledger. What is not accepted gets nothing new, and keeps what it has.
+func (b *Backend) grant(ctx context.Context, f *facts) error {
+	l, ref := f.LoadBalancer, f.Ref()
+	if f.Rejected() {
+		b.Keeper.Leave(ref)
+		for _, e := range b.Keeper.HeldBy(ref) {
+			if a, ok := b.Keeper.Get(e.Name); ok && e.Phase == ipam.Granted {
+				f.grant.Held = append(f.grant.Held, e)
+				f.grant.Version = max(f.grant.Version, a.Version)
+			}
+		}
+		return nil
+	}
+	began := b.Now()
+	grant, err := b.Keeper.Grant(ctx, b.needs(&f.Request))
+	if err != nil {
+		b.Metrics.failed("Error")
+		return err
+	}
+	f.grant = grant
+	for _, e := range grant.Held {
+		if a, ok := b.Keeper.Get(e.Name); ok && allocator.IsHeld(a.Object) {
+			b.Addresses.Add("", e.Name) // it was kept for this one, and need be no longer
+		}
+	}
+	switch {
+	case grant.Fresh:
+		b.way.Urgent(ref)
+		b.Metrics.granted(b.Now().Sub(began))
+		b.Logger.Info("address granted", "loadbalancer", ref.String(), "addresses", grant.Addresses())
+	case len(grant.Held) == 0:
+		b.Metrics.failed(grant.Reason)
+	}
+	return b.note(ctx, l, grant)
+}
+
+// note writes what was granted to the spec of a LoadBalancer that no agent made, where that names nothing but what it
+// was granted: it travels with the LoadBalancer, so that another hub can grant the same.
+func (b *Backend) note(ctx context.Context, l *clusterv1.LoadBalancer, grant allocator.Grant) error {
+	granted := slices.DeleteFunc(grant.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // nobody can ask for those
+	foreign := func(a string) bool { return !slices.Contains(granted, a) }
+	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(granted) <= len(l.Spec.Addresses) || slices.ContainsFunc(l.Spec.Addresses, foreign) {
+		return nil
+	}
+	old := l.DeepCopy()
+	l.Spec.Addresses = granted
+	if err := b.Client.Patch(ctx, l, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); err != nil {
+		return fmt.Errorf("noting the addresses of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+	}
+	return nil
+}
+
+// needs is what the LoadBalancer asks of the ledger. As many LoadBalancers of its namespace as services have something else,
+// which the Tenant's quota counts too.
+func (b *Backend) needs(req *backend.Request) ipam.Needs {
+	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
+	n := ipam.Needs{
+		Ref:     ipam.Ref{Namespace: l.Namespace, Name: l.Name},
+		Created: l.CreationTimestamp.Time,
+		Owner:   ipam.Owner{Namespace: l.Namespace, Labels: req.NamespaceLabels, Quota: ipam.NoQuota},
+		Ports:   allocator.PortsOf(translate.Ports(l)),
+		Pools:   l.Spec.AddressPools,
+		Wanted:  parseAddresses(l.Spec.Addresses),
+	}
+	n.Families, n.Required = families(l)
+	if req.Class != nil {
+		if len(n.Pools) == 0 {
+			n.Pools = req.Class.Spec.AddressPools
+		}
+		if req.Class.Spec.Proxy != nil {
+			n.ProxyPool = req.Class.Spec.Proxy.Pool
+		}
+	}
+	if req.Tenant != nil {
+		n.Owner.Tenant, n.Owner.TenantLabels = req.Tenant.Name, req.Tenant.Labels
+		if q := req.Tenant.Spec.Quota; q != nil {
+			n.Owner.Quota = ipam.Quota{LoadBalancers: less(bound(q.LoadBalancers), services), Addresses: bound(q.Addresses), Ports: bound(q.Ports)}
+		}
+	}
+	return n
+}
+
+// families are those that the LoadBalancer asks for, as a Service does: one is SingleStack unless the policy says
+// otherwise, and two without a policy are required.
+func families(l *clusterv1.LoadBalancer) (out []ipam.Family, required bool) {
+	for _, f := range l.Spec.IPFamilies {
+		out = append(out, ipam.Family(f))
+	}
+	policy := l.Spec.IPFamilyPolicy
+	if policy == "" && len(out) == 2 {
+		policy = clusterv1.RequireDualStack
+	}
+	if policy != clusterv1.PreferDualStack && policy != clusterv1.RequireDualStack {
+		return out[:min(len(out), 1)], false
+	}
+	for _, f := range []ipam.Family{ipam.IPv4, ipam.IPv6} {
+		if !slices.Contains(out, f) {
+			out = append(out, f)
+		}
+	}
+	return out, policy == clusterv1.RequireDualStack
+}
+
+// less takes what is used from a bound.
+func less(bound, used int) int {
+	if bound == ipam.Unbounded {
+		return bound
+	}
+	return max(bound-used, 0)
+}
+
+func bound(n *int32) int {
+	if n == nil {
+		return ipam.Unbounded
+	}
+	return int(*n)
+}
+
+// parseAddresses reads wanted addresses; what is none is left out, the schema refuses it.
+func parseAddresses(wanted []string) []netip.Addr {
+	var out []netip.Addr
+	for _, s := range wanted {
+		if a, err := netip.ParseAddr(s); err == nil {
+			out = append(out, a.Unmap())
+		}
+	}
+	return out
+}

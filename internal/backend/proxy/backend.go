@@ -1,0 +1,243 @@
+// Package proxy is the backend that allocates addresses from AddressPools and waits for Fairlead's
+// proxies to serve them.
+//
+// A LoadBalancer that waits for proxies is evaluated in memory whenever they report, and is
+// reconciled only when the result changes. The WaitingForProxies status is delayed and rate-limited,
+// so a new LoadBalancer normally costs one Address and one status write for any number of proxies.
+package proxy
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/kube/throttle"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/translate"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+const (
+	// moment is how long "waiting for proxies" is left unwritten.
+	moment = time.Second
+	// anew is how long it is left as it was written, whoever gets through meanwhile.
+	anew = 10 * time.Second
+)
+
+// Options configures a Backend.
+type Options struct {
+	Logger   *slog.Logger
+	Client   client.Client
+	Keeper   *allocator.Keeper
+	Fleet    *proxytracker.Fleet
+	Versions *kube.Versions
+	Metrics  *Metrics
+	// Queue and Addresses belong to the LoadBalancer and Address controllers.
+	Queue, Addresses *kube.Queue
+	// QuotaUsed returns how many LoadBalancers of other backends count against a namespace's quota.
+	QuotaUsed func(namespace string) int
+	// ProxiesFor returns the proxies that may have connections to a group's targets, sorted by name.
+	ProxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
+	Now        func() time.Time
+}
+
+// Backend implements LoadBalancers with proxies.
+type Backend struct {
+	Options
+	hosts hosts
+	// pending LoadBalancers are not programmed yet. joining ones are, and wait for a new proxy host.
+	pending, joining *pending
+	// way postpones status writes during a burst of allocations.
+	way *throttle.Deferrer[ipam.Ref]
+}
+
+var (
+	_ backend.Watcher = (*Backend)(nil)
+	_ backend.Primer  = (*Backend)(nil)
+)
+
+// New returns a Backend that is subscribed to proxy changes.
+func New(o Options) *Backend {
+	b := &Backend{Options: o, pending: newPending(), joining: newPending()}
+	b.way = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
+	o.Fleet.Subscribe(b.fleetChanged)
+	return b
+}
+
+func (b *Backend) enqueue(ref ipam.Ref) { b.Queue.Add(ref.Namespace, ref.Name) }
+
+func (b *Backend) fleetChanged(c proxytracker.Change) {
+	if len(c.Pools) > 0 {
+		b.lookAtHosts()
+	}
+	for pool := range c.Pools {
+		for _, waits := range []*pending{b.pending, b.joining} {
+			for _, ref := range waits.differing(pool, b.Fleet.Pool(pool)) {
+				b.enqueue(ref)
+			}
+		}
+	}
+	for key := range c.LoadBalancers {
+		b.enqueue(ipam.Ref{Namespace: key.Namespace, Name: key.Name})
+	}
+}
+
+// Prime queues the LoadBalancers without an address, so that a new leader serves the oldest first.
+func (b *Backend) Prime(reqs []*backend.Request) {
+	b.lookAtHosts()
+	var needs []ipam.Needs
+	for _, req := range reqs {
+		if !req.Rejected() && len(b.Keeper.HeldBy(req.Ref())) == 0 {
+			needs = append(needs, b.needs(req))
+		}
+	}
+	b.Keeper.Wait(needs)
+}
+
+// Type implements backend.Backend.
+func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
+
+// Claim is not needed, because this is the default backend.
+func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
+
+// Ensure allocates addresses and reports whether the proxies serve them.
+func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
+	f, ref := facts{Request: *req}, req.Ref()
+	if err := b.grant(ctx, &f); err != nil {
+		return backend.Status{}, err
+	}
+	b.judge(&f)
+	var requeue time.Duration
+	if waits(f) {
+		switch rest, told := b.pending.rest(ref, b.Now()); {
+		case rest > 0 && !told:
+			return backend.Status{Unchanged: true, RequeueAfter: rest}, nil
+		case rest > 0:
+			requeue, f.said = rest, saidWaiting(req.LoadBalancer)
+		default:
+			requeue = anew
+		}
+	}
+	s := f.status()
+	s.RequeueAfter = requeue
+	// Allocation failures need attention, so they are never postponed.
+	s.Postpone = func() bool { return len(f.grant.Held) > 0 && b.way.Yields(ref) }
+	s.Written = func() {
+		if !f.kept && s.Programmed.OK {
+			b.pending.forget(ref)
+		}
+		if waits(f) && f.said == "" {
+			b.pending.told(ref, b.Now())
+		}
+	}
+	return s, nil
+}
+
+// judge asks the proxies.
+func (b *Backend) judge(f *facts) {
+	l, ref := f.LoadBalancer, f.Ref()
+	if f.Rejected() || len(f.grant.Held) == 0 {
+		b.unasked(ref)
+		return
+	}
+	f.pool = f.grant.Held[0].ProxyPool
+	if kept(l, f.grant) && b.keep(l, f) {
+		return
+	}
+	b.joining.forget(ref)
+	var groups ack.Version
+	for i := range f.Groups {
+		groups = max(groups, b.Versions.Of(&f.Groups[i]))
+	}
+	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.grant.Version, ack.TargetGroups: groups}
+	if f.Class != nil {
+		need[ack.Classes] = b.Versions.Of(f.Class)
+	}
+	if f.Tenant != nil {
+		need[ack.Tenants] = b.Versions.Of(f.Tenant)
+	}
+	q := b.pending.ask(ref, question{l.UID, l.Generation, strings.Join(f.grant.Addresses(), ","), f.pool, need, b.Now()})
+	proxies := b.Fleet.Pool(f.pool)
+	f.programmed = ack.JudgeProgrammed(ref.Namespace, ref.Name, q.need, proxies)
+	f.hosts, _ = hostAddresses(l, f.grant.Held, q.need, proxies)
+	b.pending.answered(ref, f.programmed)
+	f.setAside(q.need, proxies)
+}
+
+// Release releases the addresses.
+func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	if wait := b.frozen(req.Ref()); wait.Reason != "" {
+		return wait, nil
+	}
+	b.unasked(req.Ref())
+	return backend.Wait{}, b.Keeper.Release(ctx, req.Ref())
+}
+
+// Delete releases the addresses, or hands them over if the LoadBalancer is moving to another hub.
+func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+	ref := req.Ref()
+	if wait := b.frozen(ref); wait.Reason != "" {
+		wait.Message = "it is being deleted, and can't be released yet. " + wait.Message
+		return wait, nil
+	}
+	b.unasked(ref)
+	if contract.IsMoving(req.LoadBalancer) {
+		moved, err := b.Keeper.Move(ctx, ref)
+		if err != nil {
+			return backend.Wait{}, err
+		}
+		if len(moved) > 0 {
+			b.Logger.Info("moved to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
+		}
+	}
+	return backend.Wait{}, b.Keeper.Release(ctx, ref)
+}
+
+// frozen blocks a release while proxies are frozen. They resume only when the allocations match what they serve.
+func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
+	for _, e := range b.Keeper.HeldBy(ref) {
+		if frozen := b.Keeper.FrozenBy(e.Pool); e.Phase == ipam.Granted && len(frozen) > 0 {
+			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenText(frozen), RequeueAfter: moment}
+		}
+	}
+	return backend.Wait{}
+}
+
+// Forget passes the addresses to the Address controller, which decides how long to retain them.
+func (b *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
+	b.unasked(ref)
+	b.Keeper.Leave(ref)
+	held, err := b.Keeper.Confirmed(ctx, ref)
+	for _, name := range held {
+		b.Addresses.Add("", name)
+	}
+	return err
+}
+
+// Watch retries allocations when namespace labels change, because pools select namespaces by label.
+func (b *Backend) Watch(m *setup.Manager, c controller.Controller) error {
+	return c.Watch(m.Kind(setup.Metadata(kube.NamespaceKind), func(_ context.Context, o client.Object) []reconcile.Request {
+		var out []reconcile.Request
+		for _, ref := range b.Keeper.Waiting(o.GetName()) {
+			out = append(out, setup.Request(ref.Namespace, ref.Name))
+		}
+		return out
+	}, setup.LabelsChanged))
+}
+
+// WatchTargets adds no watch: the proxy tracker reports target changes.
+func (b *Backend) WatchTargets(*setup.Manager, controller.Controller, func(*clusterv1.LoadBalancer) bool) error {
+	return nil
+}

@@ -1,0 +1,40 @@
+package proxy
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Metrics measures address allocation. A nil Metrics records nothing.
+type Metrics struct {
+	failures     *prometheus.CounterVec
+	grantSeconds prometheus.Histogram
+}
+
+// NewMetrics registers the metrics.
+func NewMetrics(reg prometheus.Registerer) *Metrics {
+	m := &Metrics{
+		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_grant_failures_total", Help: "Decisions that granted no address, by reason.",
+		}, []string{"reason"}),
+		grantSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "fairlead_grant_seconds", Help: "Time from a LoadBalancer's turn to its written grant.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
+		}),
+	}
+	reg.MustRegister(m.failures, m.grantSeconds)
+	return m
+}
+
+func (m *Metrics) failed(reason string) {
+	if m != nil {
+		m.failures.WithLabelValues(reason).Inc()
+	}
+}
+
+func (m *Metrics) granted(d time.Duration) {
+	if m != nil {
+		m.grantSeconds.Observe(d.Seconds())
+	}
+}

@@ -1,0 +1,42 @@
+package proxy
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Nobody's word proves nothing: where a pool has no proxy here, those of another hub may send yet.
+func TestAPoolWithoutProxiesProvesNothing(t *testing.T) {
+	g := &v1alpha1.TargetGroup{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", Generation: 7, ResourceVersion: "7"},
+		Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{
+			{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}, {Name: "b", UID: "b", Addresses: []string{"10.0.0.2"}},
+		}},
+	}
+	out, other := &ack.Proxy{Name: "edge-1", Pool: "edge", Out: true}, &ack.Proxy{Name: "core-1", Pool: "core", Out: true}
+	for name, c := range map[string]struct {
+		pool string
+		has  []*ack.Proxy
+		gone bool
+	}{
+		"none": {"edge", nil, false}, "another pool's": {"edge", []*ack.Proxy{other}, false}, "one that was put out": {"edge", []*ack.Proxy{out}, true}, "it isn't known which pool": {"", nil, true},
+	} {
+		p := &proxies{of: c.pool, asked: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return c.has, nil }}
+		sees, err := p.Observe(t.Context(), g, func(*v1alpha1.Target) *backend.TargetEntry { return &backend.TargetEntry{} })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s := sees(0); s.Gone != c.gone || !c.gone && !strings.Contains(s.Waits, "no proxy here") {
+			t.Errorf("%s: %+v", name, s)
+		}
+		if s := sees(1); s.Live != 0 || s.Gone || s.By != "" {
+			t.Errorf("%s, of one that serves: %+v", name, s)
+		}
+	}
+}

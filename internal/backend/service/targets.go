@@ -1,0 +1,158 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/capi/machines"
+	"fairlead.dev/fairlead/internal/translate"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// endpoints are the witness of LoadBalancers that a Service of the hub serves. Its implementation doesn't say whether it still sends to
+// a target. So a target has gone when no EndpointSlice of the Service has it ready, read from the API server itself, and its
+// connections have had their time since. Whose slice it is doesn't matter for that: the implementation sends to all alike.
+type endpoints struct {
+	of types.NamespacedName
+	// service that it is, by name.
+	service string
+	// settle is how long connections have.
+	settle time.Duration
+	now    func() time.Time
+	list   func(context.Context) ([]discoveryv1.EndpointSlice, error)
+
+	slices []discoveryv1.EndpointSlice
+	read   bool
+	next   time.Duration
+}
+
+// Targets implements backend.Backend.
+func (s *Services) Targets(req backend.TargetRequest) backend.TargetObserver {
+	l, class := req.LoadBalancer, req.Class
+	e := &endpoints{of: client.ObjectKeyFromObject(l), service: NameOf(l.Name), settle: settle(l, class), now: s.Now}
+	e.list = func(ctx context.Context) ([]discoveryv1.EndpointSlice, error) {
+		list := &discoveryv1.EndpointSliceList{}
+		if err := s.Reader.List(ctx, list, client.InNamespace(l.Namespace), client.MatchingLabels{discoveryv1.LabelServiceName: e.service}); err != nil {
+			return nil, fmt.Errorf("listing the EndpointSlices of Service %s/%s: %w", l.Namespace, e.service, err)
+		}
+		return list.Items, nil
+	}
+	return e
+}
+
+// settle is how long connections of a member that leaves have: as long as proxies would leave them, or where those never cut, maxWait.
+func settle(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) time.Duration {
+	if d := translate.DrainTimeout(l, class); d > 0 {
+		return d
+	}
+	return machines.Held(translate.KindOf(l), l).MaxWait
+}
+
+func (e *endpoints) State() backend.ObserverState { return backend.ObserverState{RequeueAfter: e.next} }
+
+func (e *endpoints) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.Sight, error) {
+	if !e.read {
+		var err error
+		if e.slices, err = e.list(ctx); err != nil {
+			return nil, err
+		}
+		e.read = true
+	}
+	out := make([]lifecycle.Sight, len(g.Spec.Targets))
+	for at := range g.Spec.Targets {
+		t := &g.Spec.Targets[at]
+		entry := entered(t)
+		if g.Drains(at) {
+			out[at] = e.leaves(t, entry)
+		} else {
+			out[at] = e.serves(g, t)
+		}
+	}
+	return func(at int) lifecycle.Sight { return out[at] }, nil
+}
+
+// leaves is what is seen of a target that drains.
+func (e *endpoints) leaves(t *v1alpha1.Target, entry *backend.TargetEntry) lifecycle.Sight {
+	s := lifecycle.Sight{By: "Service " + e.service}
+	_, ready := e.find(t, func(*discoveryv1.EndpointSlice) bool { return true })
+	if ready != "" {
+		entry.IdleSince = time.Time{}
+		s.Waits = fmt.Sprintf("EndpointSlice %s has it ready", ready)
+		return s
+	}
+	if entry.IdleSince.IsZero() {
+		entry.IdleSince = e.now()
+	}
+	since := entry.IdleSince
+	left := e.settle - e.now().Sub(since)
+	if left <= 0 {
+		s.Gone = true
+		return s
+	}
+	if e.next == 0 || left < e.next {
+		e.next = left
+	}
+	s.Waits = fmt.Sprintf("no EndpointSlice has it ready any more, and its connections have until %s to end", since.Add(e.settle).UTC().Format(time.RFC3339))
+	return s
+}
+
+// serves is what is seen of a target that takes new connections, where it is ready.
+func (e *endpoints) serves(g *v1alpha1.TargetGroup, t *v1alpha1.Target) lifecycle.Sight {
+	s := lifecycle.Sight{By: "Service " + e.service, Live: 1}
+	listed, ready := e.find(t, func(s *discoveryv1.EndpointSlice) bool { return LoadBalancerOf(s) == e.of.Name })
+	switch {
+	case ready != "":
+		s.Healthy = 1
+		return s
+	case listed == "":
+		s.Why = "no EndpointSlice lists it; an EndpointSlice holds addresses only"
+	case t.Ready != nil && !*t.Ready && g.Labels[v1alpha1.LabelGeneratedFrom] == string(lifecycle.Nodes):
+		s.Why = "its Node isn't ready"
+	case t.Ready != nil && !*t.Ready:
+		s.Why = "its Cluster says that it isn't ready: see the conditions APIServerPodHealthy and NodeReady of its Machine"
+	default:
+		s.Why = fmt.Sprintf("EndpointSlice %s doesn't have it ready", listed)
+	}
+	s.Unhealthy = 1
+	return s
+}
+
+// find names the first of some EndpointSlices that lists a target, and the first that has it ready; "": none.
+func (e *endpoints) find(t *v1alpha1.Target, which func(*discoveryv1.EndpointSlice) bool) (listed, ready string) {
+	var own []netip.Addr
+	for _, a := range t.Addresses {
+		if ip, err := netip.ParseAddr(a); err == nil {
+			own = append(own, ip.Unmap())
+		}
+	}
+	for i := range e.slices {
+		s := &e.slices[i]
+		if !which(s) {
+			continue
+		}
+		for _, x := range s.Endpoints {
+			if !slices.ContainsFunc(x.Addresses, func(a string) bool {
+				ip, err := netip.ParseAddr(a)
+				return err == nil && slices.Contains(own, ip.Unmap())
+			}) {
+				continue
+			}
+			if listed == "" {
+				listed = s.Name
+			}
+			if r := x.Conditions.Ready; ready == "" && (r == nil || *r) { // unset counts as ready
+				ready = s.Name
+			}
+		}
+	}
+	return listed, ready
+}

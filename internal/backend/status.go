@@ -1,0 +1,153 @@
+package backend
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/translate"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Status is the result of Backend.Ensure.
+type Status struct {
+	Addresses             []clusterv1.LoadBalancerAddress
+	Allocated, Programmed Outcome
+	// Ports is the result of Request.PortStatuses.
+	Ports []clusterv1.PortStatus
+	// AddressProblem and Degraded set the Degraded condition. AddressProblem takes precedence over
+	// problems with Machines and Nodes, and Degraded does not.
+	AddressProblem, Degraded *diag.Problem
+	// Ignored lists the settings that the backend could not apply, and traffic failures.
+	Ignored []ack.Problem
+	// ReportsNoTargets is true if the backend itself reports when no target is serving.
+	ReportsNoTargets bool
+	// Conditions are the provider contract conditions to copy to the LoadBalancer.
+	Conditions []metav1.Condition
+	// AlreadyProgrammed excludes the LoadBalancer from the time-to-programmed metric.
+	AlreadyProgrammed bool
+
+	RequeueAfter time.Duration
+	// Unchanged leaves the LoadBalancer's status as it is. Only RequeueAfter is used.
+	Unchanged bool
+	// Postpone, if set, is called before a changed status is written. If it returns true, the write
+	// is skipped and the backend must enqueue the LoadBalancer later.
+	Postpone func() bool
+	// Written, if set, is called once the status is stored.
+	Written func()
+}
+
+// Outcome is the status, reason and message of a condition.
+type Outcome struct {
+	OK              bool
+	Reason, Message string
+}
+
+// Met returns the outcome of a true condition.
+func Met(reason, message string) Outcome { return Outcome{true, reason, message} }
+
+// Unmet returns the outcome of a false condition.
+func Unmet(reason, message string) Outcome { return Outcome{false, reason, message} }
+
+// AwaitingAddress is the Programmed outcome of a LoadBalancer without an address.
+func AwaitingAddress() Outcome {
+	return Unmet(clusterv1.ReasonPending, "nothing is served before an address is granted")
+}
+
+// NoPortServed is the Programmed outcome when every port has failed.
+func NoPortServed(ports []clusterv1.PortStatus) Outcome {
+	return Unmet(clusterv1.ReasonNotServed, "no port is served: "+PortErrors(ports))
+}
+
+// PortStatuses returns the status of every port. check, if set, adds the backend's error to a port
+// that passed validation.
+func (r *Request) PortStatuses(check func(clusterv1.PortStatus) clusterv1.PortStatus) []clusterv1.PortStatus {
+	var out []clusterv1.PortStatus
+	for _, p := range translate.Ports(r.LoadBalancer) {
+		s := clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}
+		if refusal, ok := translate.Refusal(r.Problems, p); ok {
+			s.Error, s.Message = refusal.Reason, located(refusal)
+		} else if check != nil {
+			s = check(s)
+		}
+		s.Message = diag.Sentence(s.Message)
+		out = append(out, s)
+	}
+	return out
+}
+
+// FailedPorts returns the ports that have an error.
+func FailedPorts(ports []clusterv1.PortStatus) []clusterv1.PortStatus {
+	return slices.DeleteFunc(slices.Clone(ports), func(p clusterv1.PortStatus) bool { return p.Error == "" })
+}
+
+// ResourceState is the state of a Kubernetes object to which a backend delegates a LoadBalancer.
+type ResourceState struct {
+	Addresses []clusterv1.LoadBalancerAddress
+	// From follows the addresses in a message and names their source.
+	From string
+	// Reason and Message are set while the object is not ready.
+	Reason, Message string
+	// Ports lists the ports that the object cannot serve.
+	Ports        []clusterv1.PortStatus
+	Degraded     *diag.Problem
+	RequeueAfter time.Duration
+}
+
+// Port is what the implementation says of a port; false: nothing.
+func (s *ResourceState) Port(number int32, protocol clusterv1.Protocol) (clusterv1.PortStatus, bool) {
+	i := slices.IndexFunc(s.Ports, func(p clusterv1.PortStatus) bool { return p.Port == number && p.Protocol == protocol })
+	if i < 0 {
+		return clusterv1.PortStatus{}, false
+	}
+	return s.Ports[i], true
+}
+
+// Status converts the state to the result of Backend.Ensure.
+func (s *ResourceState) Status(req *Request) Status {
+	out := Status{Addresses: s.Addresses, Degraded: s.Degraded, ReportsNoTargets: true, RequeueAfter: s.RequeueAfter}
+	out.Ports = req.PortStatuses(func(p clusterv1.PortStatus) clusterv1.PortStatus {
+		if failed, ok := s.Port(p.Port, p.Protocol); ok {
+			return failed
+		}
+		return p
+	})
+	out.Allocated = Met(clusterv1.ReasonAddressGranted, JoinAddresses(s.Addresses)+s.From)
+	switch {
+	case len(s.Addresses) == 0:
+		out.Allocated, out.Programmed = Unmet(s.Reason, s.Message), AwaitingAddress()
+	case s.Reason != "":
+		out.Programmed = Unmet(s.Reason, s.Message)
+	case len(out.Ports) > 0 && len(FailedPorts(out.Ports)) == len(out.Ports):
+		out.Programmed = NoPortServed(out.Ports)
+	default:
+		out.Programmed = Met(clusterv1.ReasonProgrammed, "")
+	}
+	return out
+}
+
+// JoinAddresses formats addresses for a message.
+func JoinAddresses(addresses []clusterv1.LoadBalancerAddress) string {
+	var out []string
+	for _, a := range addresses {
+		out = append(out, a.Value)
+	}
+	return strings.Join(out, ", ")
+}
+
+// AddressOf converts an IP address or a host name to a status address.
+func AddressOf(host string) clusterv1.LoadBalancerAddress {
+	a, err := netip.ParseAddr(host)
+	switch {
+	case err != nil:
+		return clusterv1.LoadBalancerAddress{Type: clusterv1.AddressTypeHostname, Value: host}
+	case a.Unmap().Is4():
+		return clusterv1.LoadBalancerAddress{Type: clusterv1.AddressTypeIP, Value: a.Unmap().String(), Family: clusterv1.IPv4}
+	}
+	return clusterv1.LoadBalancerAddress{Type: clusterv1.AddressTypeIP, Value: a.String(), Family: clusterv1.IPv6}
+}

@@ -1,0 +1,117 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+// TargetPollInterval is how often an observer checks state that no watch covers.
+const TargetPollInterval = 15 * time.Second
+
+// TargetRequest identifies the LoadBalancer whose targets are observed.
+type TargetRequest struct {
+	LoadBalancer *clusterv1.LoadBalancer
+	// Class is nil if it does not exist or the LoadBalancer needs none.
+	Class *v1alpha1.LoadBalancerClass
+	// Annotations returns the annotations of the Machine or Node with a UID, and whether it exists.
+	Annotations func(uid string) (map[string]string, bool)
+}
+
+// TargetObserver reports whether a backend sends traffic to the targets of one LoadBalancer. It must
+// not report a target as gone based on missing, stale or ambiguous information.
+type TargetObserver interface {
+	// Observe returns the status of the targets in g by index.
+	Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.Sight, error)
+	State() ObserverState
+}
+
+// ObserverState applies to all targets of a LoadBalancer.
+type ObserverState struct {
+	// Paused, if set, is why the observations are unreliable, so that no target may change.
+	Paused string
+	// CleanupBlocked, if set, is why the hooks of a deleted LoadBalancer must stay on its Machines.
+	CleanupBlocked string
+	// ProxyPool is the pool whose reports must trigger a reconcile.
+	ProxyPool string
+	// RequeueAfter is valid after Observe. It is zero if a watch reports changes.
+	RequeueAfter time.Duration
+}
+
+// TargetEntry records when a target got its current state and addresses. Older reports do not apply
+// to the target. The caller keeps the entry between reconciles and resets it when the target changes.
+type TargetEntry struct {
+	// Version and Generation refer to the TargetGroup.
+	Version    ack.Version
+	Generation int64
+	// IdleSince is set by observers that time a drain themselves.
+	IdleSince time.Time
+}
+
+// Targets returns the observer for a LoadBalancer. If its backend is unknown, Targets returns false
+// and the default backend's observer.
+func (r Registry) Targets(req TargetRequest) (_ TargetObserver, known bool) {
+	i := slices.IndexFunc(r, func(b Backend) bool { return b.Claim(&Request{LoadBalancer: req.LoadBalancer}) == ClaimTargets })
+	if i < 0 {
+		selected := translate.BackendOf(req.LoadBalancer, req.Class).Type
+		i = slices.IndexFunc(r, func(b Backend) bool { return b.Type() == selected })
+	}
+	if i <= 0 {
+		return r[0].Targets(req), i == 0
+	}
+	return &withProxies{current: r[i].Targets(req), proxies: r[0].Targets(TargetRequest{LoadBalancer: req.LoadBalancer})}, true
+}
+
+// withProxies also waits for the proxies, which may still have connections to a target if the class
+// used them before.
+type withProxies struct {
+	current, proxies TargetObserver
+	waits            bool
+}
+
+func (b *withProxies) State() ObserverState {
+	s := b.current.State()
+	if b.waits {
+		s.RequeueAfter = min(cmp.Or(s.RequeueAfter, TargetPollInterval), TargetPollInterval)
+	}
+	return s
+}
+
+func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.Sight, error) {
+	now, err := b.current.Observe(ctx, g, entered)
+	if err != nil {
+		return nil, err
+	}
+	before, err := b.proxies.Observe(ctx, g, entered)
+	if err != nil {
+		return nil, err
+	}
+	send := map[int]lifecycle.Sight{}
+	for at := range g.Spec.Targets {
+		if !g.Drains(at) {
+			continue
+		}
+		if s := before(at); !s.Gone {
+			send[at], b.waits = s, true
+		}
+	}
+	return func(at int) lifecycle.Sight {
+		s := now(at)
+		proxies, waits := send[at]
+		switch {
+		case !waits:
+			return s
+		case s.Gone:
+			return proxies
+		}
+		s.Waits += "; and for proxies: " + ack.Names(proxies.Against)
+		return s
+	}, nil
+}

@@ -1,0 +1,98 @@
+// Package controller sets up the Cluster API controllers. They run in the manager, or in the agent
+// of a management cluster whose hub is another cluster.
+package controller
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/capi/contract"
+	"fairlead.dev/fairlead/internal/capi/controller/clusterendpoint"
+	"fairlead.dev/fairlead/internal/capi/controller/externalcontrolplane"
+	"fairlead.dev/fairlead/internal/capi/controller/targetsync"
+	"fairlead.dev/fairlead/internal/capi/controller/unmanagedcluster"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"github.com/prometheus/client_golang/prometheus"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Names returns the names of all Cluster API controllers.
+func Names() []string {
+	return []string{clusterendpoint.Name, externalcontrolplane.Name, unmanagedcluster.Name, targetsync.Name}
+}
+
+// RemoteHub is the agent's view of a hub in another cluster.
+type RemoteHub interface {
+	targetsync.Elsewhere
+	clusterendpoint.Elsewhere
+	// Still returns why the agent must not write to the management cluster now, or "".
+	Still() string
+}
+
+// Options configures the controllers.
+type Options struct {
+	// Controllers lists the controllers to run. Other names are ignored.
+	Controllers []string
+	Metrics     prometheus.Registerer
+	Versions    *kube.Versions
+	// Fleet and Backends are only set in the hub.
+	Fleet    *proxytracker.Fleet
+	Backends backend.Registry
+}
+
+// Setup adds the controllers to the hub's manager.
+func Setup(m *setup.Manager, o Options) error {
+	_, err := add(m, o, contract.Manager(), nil)
+	return err
+}
+
+// SetupRemote adds all controllers to the agent of a management cluster. The agent calls enqueue
+// when the hub's status of a LoadBalancer changes.
+func SetupRemote(m *setup.Manager, hub RemoteHub, metrics prometheus.Registerer) (enqueue func(types.NamespacedName), err error) {
+	m.Paused = func() bool { return hub.Still() != "" }
+	queue, err := add(m, Options{Controllers: Names(), Metrics: metrics, Versions: kube.NewVersions()}, contract.Agent(), hub)
+	if err != nil {
+		return nil, err
+	}
+	return func(key types.NamespacedName) { queue.AddAfter(key.Namespace, key.Name, targetsync.Pause) }, nil
+}
+
+// add returns the queue of the targetsync controller, if it is enabled.
+func add(m *setup.Manager, o Options, who contract.Who, hub RemoteHub) (queue *kube.Queue, err error) {
+	reader, kinds := m.GetAPIReader(), m.GetRESTMapper()
+	for _, name := range Names() {
+		if !slices.Contains(o.Controllers, name) {
+			continue
+		}
+		switch log := m.Logger.With("controller", name); name {
+		case clusterendpoint.Name:
+			err = clusterendpoint.New(clusterendpoint.Options{
+				Logger: log, Client: m.Client, Reader: reader, Kinds: kinds, Who: who, Elsewhere: hub,
+				Events: setup.Recorder[*unstructured.Unstructured](m, "Make"),
+			}).SetupWithManager(m)
+		case externalcontrolplane.Name:
+			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Kinds: kinds, Who: who}).SetupWithManager(m)
+		case unmanagedcluster.Name:
+			err = unmanagedcluster.New(unmanagedcluster.Options{Client: m.Client, Reader: reader, Kinds: kinds}).SetupWithManager(m, who)
+		case targetsync.Name:
+			r := targetsync.New(targetsync.Options{
+				Logger: log, Client: m.Client, Cache: m.GetCache(), Reader: reader,
+				Clusters:  clusterendpoint.New(clusterendpoint.Options{Logger: log, Client: m.Client, Reader: reader, Kinds: kinds}),
+				Elsewhere: hub, Fleet: o.Fleet, Backends: o.Backends, Versions: o.Versions,
+				Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Release"), Now: time.Now,
+			})
+			o.Metrics.MustRegister(targetsync.NewCollector(r))
+			queue, err = r.Queue, r.SetupWithManager(m)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("setting up controller %s: %w", name, err)
+		}
+	}
+	return queue, nil
+}

@@ -1,0 +1,91 @@
+package targetsync
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/backend/external"
+	"fairlead.dev/fairlead/internal/backend/proxy"
+	"fairlead.dev/fairlead/internal/backend/service"
+	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Whatever serves a class now, and says of a member that it has gone: proxies that served the class before, and may still send, are asked too.
+func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
+	g := &v1alpha1.TargetGroup{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", Generation: 7, ResourceVersion: "7"},
+		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}}},
+	}
+	wants := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining)}
+	answers := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining), rules.AnswerPrefix + "api": string(rules.AnswerGone)}
+	ref := clusterv1.ObjectReference{Kind: "F5Pool", Name: "by-hand"}
+	none := metav1.Duration{Duration: time.Nanosecond} // connections have had their time
+	for name, class := range map[string]v1alpha1.LoadBalancerClassSpec{
+		"service": {Service: &v1alpha1.ClassService{Type: "LoadBalancer"}, Defaults: &v1alpha1.ClassDefaults{DrainTimeout: &none}},
+		"others":  {HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: ref}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			now := time.Now()
+			edge := &ack.Proxy{Name: "edge-1", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true}
+			r := New(Options{Versions: kube.NewVersions(), Backends: backend.Registry{
+				proxy.New(proxy.Options{
+					Fleet:      proxytracker.New(proxytracker.Options{Now: time.Now}),
+					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{edge}, nil },
+				}),
+				service.New(service.Options{Reader: sliceReader{}, Now: func() time.Time { now = now.Add(time.Second); return now }}),
+				external.Backend{},
+			}})
+			l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api"}}
+			says := answers
+			sees := func() (rules.Sight, time.Duration) {
+				t.Helper()
+				by, problem := r.observer(l, &v1alpha1.LoadBalancerClass{Spec: class}, func(string) (map[string]string, bool) { return says, true })
+				if problem != nil {
+					t.Fatal(problem)
+				}
+				groups, err := by.Observe(t.Context(), g, func(target *v1alpha1.Target) *backend.TargetEntry { return r.since(pin{}.of, g, target) })
+				if err != nil {
+					t.Fatal(err)
+				}
+				return groups(0), by.State().RequeueAfter
+			}
+			for _, step := range []struct {
+				what    string
+				through ack.Version
+				state   v1alpha1.ReportedState
+				waits   string
+			}{
+				{"has yet to hear of it", 6, v1alpha1.ReportedGone, "has not applied it yet"},
+				{"has connections", 7, v1alpha1.ReportedDraining, "has open connections"},
+				{"has let go", 7, v1alpha1.ReportedGone, ""},
+			} {
+				edge.Through = ack.Vector{ack.TargetGroups: step.through, ack.Addresses: step.through}
+				edge.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: step.state}}}}
+				if s, again := sees(); s.Gone != (step.waits == "") || !strings.Contains(ack.Names(s.Against), step.waits) || !s.Gone && (again <= 0 || again > lookAgain) {
+					t.Errorf("the proxy %s: %+v, again after %s", step.what, s, again)
+				}
+			}
+			if name != "others" {
+				return
+			}
+			// Proxies that have stopped don't speak for who serves now, and all are named that are waited for.
+			says = wants
+			if s, _ := sees(); s.Gone || !strings.Contains(s.Waits, "Gone yet") {
+				t.Errorf("%+v", s)
+			}
+			edge.Settled = false
+			if s, _ := sees(); s.Gone || !strings.Contains(s.Waits, "Gone yet") || !strings.Contains(s.Waits, "edge-1 has written reports") {
+				t.Errorf("%+v", s)
+			}
+		})
+	}
+}

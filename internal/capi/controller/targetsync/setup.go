@@ -1,0 +1,196 @@
+package targetsync
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
+	rules "fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/translate"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
+)
+
+// Name identifies the controller in logs, metrics and the --controllers flag.
+const Name = "member"
+
+// lookForMachines is how often the hub is asked whether it serves Machines, and lets the manager read them, and Nodes.
+const lookForMachines = 10 * time.Second
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	sources := []source.Source{
+		m.Kind(&clusterv1.LoadBalancer{}, nil, predicate.NewPredicateFuncs(func(o client.Object) bool {
+			l, ok := o.(*clusterv1.LoadBalancer)
+			return !ok || Concerns(l)
+		})),
+		m.Kind(&v1alpha1.TargetGroup{}, OfGroup, predicate.Funcs{DeleteFunc: func(e event.DeleteEvent) bool {
+			if r.Elsewhere != nil { // In the hub, the manager maintains the versions.
+				r.Versions.Forget(e.Object)
+			}
+			return true
+		}}),
+		m.Barrier(r.Queue, nil),
+	}
+	if r.Elsewhere == nil {
+		sources = append(sources,
+			m.Kind(&v1alpha1.LoadBalancerClass{}, func(ctx context.Context, o client.Object) []reconcile.Request {
+				return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() && Concerns(l) })
+			}, setup.ContentChanged),
+			m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
+				if t, ok := o.(*v1alpha1.Tenant); ok {
+					return m.LoadBalancers(ctx, t.NamespaceName(), Concerns)
+				}
+				return nil
+			}, setup.CreatedOrDeleted),
+		)
+	}
+	c, err := m.NewController(Name, m.Polling(m.Pausable(r, r.forget)), 4, sources...)
+	if err != nil {
+		return err
+	}
+	for _, b := range r.Backends {
+		if w, ok := b.(backend.Watcher); ok {
+			if err := w.WatchTargets(m, c, Concerns); err != nil {
+				return err
+			}
+		}
+	}
+	return m.Add(manager.RunnableFunc(func(ctx context.Context) error {
+		f := following{Manager: m, controller: c, members: r, heard: map[schema.GroupVersionKind]bool{}, unread: map[rules.Kind]bool{}}
+		for {
+			news, err := f.look(ctx)
+			if ctx.Err() != nil {
+				return nil
+			}
+			if err == nil && news {
+				err = r.All(ctx)
+			}
+			if err != nil {
+				return err
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-r.Wanted():
+			case <-time.After(cmp.Or(m.Poll, lookForMachines)):
+			}
+		}
+	}))
+}
+
+// following is how the controller of members comes to hear of Machines, which may be installed, and taken away, at any time; so may the
+// rights to read them, and Nodes.
+type following struct {
+	*setup.Manager
+	controller controller.Controller
+	members    *Reconciler
+	// heard are the kinds that the controller hears of.
+	heard map[schema.GroupVersionKind]bool
+	// unread: whether a kind can be followed couldn't be read the last time, and the log has it.
+	unread map[rules.Kind]bool
+}
+
+// look says whether anything has changed about whether Machines and Nodes can be followed. Where that can't be found out, nothing has.
+func (f *following) look(ctx context.Context) (news bool, _ error) {
+	machine, cluster, err := f.served(ctx)
+	news, failed := f.found(rules.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.hear(ctx, machine, cluster) })
+	if failed != nil || f.members.Elsewhere != nil || !f.ofNodes(ctx) {
+		return news, failed
+	}
+	// Nobody is asked for Nodes, and none is held in memory, where no LoadBalancer has any.
+	also, failed := f.found(rules.Nodes, NodeKind, false, f.CanWatch(ctx, NodeKind), func() error { return f.hearNodes(ctx) })
+	return news || also, failed
+}
+
+// found tells the reconciler what was found out of a kind; absent: the hub doesn't serve it.
+func (f *following) found(kind rules.Kind, as schema.GroupVersionKind, absent bool, err error, hear func() error) (news bool, _ error) {
+	unread := f.unread[kind]
+	f.unread[kind] = err != nil && !apierrors.IsForbidden(err) && !apierrors.IsNotFound(err)
+	switch {
+	case apierrors.IsForbidden(err), apierrors.IsNotFound(err), absent:
+		return f.members.Unwatched(kind), nil
+	case err != nil:
+		if !unread { // once, for as long as the hub is away
+			f.Logger.Error("whether a kind can be watched can't be read", "kind", string(kind), "err", err)
+		}
+		return f.members.Undecided(kind), nil
+	}
+	if err := hear(); err != nil {
+		return false, fmt.Errorf("watching %ss: %w", kind, err)
+	}
+	return f.members.Watches(kind, as), nil
+}
+
+// ofNodes says that a LoadBalancer has Nodes as its targets, or had.
+func (f *following) ofNodes(ctx context.Context) bool {
+	if len(f.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return translate.KindOf(l) == rules.Nodes })) > 0 {
+		return true
+	}
+	list := &v1alpha1.TargetGroupList{}
+	if err := f.Client.List(ctx, list, client.MatchingLabels{v1alpha1.LabelGeneratedFrom: string(rules.Nodes)}, client.UnsafeDisableDeepCopy); err != nil {
+		f.Logger.Error("targetgroups can't be listed", "err", err)
+	}
+	return len(list.Items) > 0
+}
+
+// hearNodes has the controller hear of Nodes, likewise.
+func (f *following) hearNodes(ctx context.Context) error {
+	if f.heard[NodeKind] {
+		return nil
+	}
+	if _, err := f.GetCache().GetInformer(ctx, &corev1.Node{}); err != nil {
+		return err
+	}
+	if err := setup.Watch(f.controller, f.Kind(&corev1.Node{}, f.members.OfNode, OfInterest)); err != nil {
+		return err
+	}
+	f.heard[NodeKind] = true
+	return nil
+}
+
+// served are the kinds that the hub serves now, and lets this process watch; empty: it serves none.
+func (f *following) served(ctx context.Context) (machine, cluster schema.GroupVersionKind, err error) {
+	for _, k := range []struct {
+		name string
+		kind *schema.GroupVersionKind
+	}{{"Machine", &machine}, {"Cluster", &cluster}} {
+		if *k.kind, err = f.members.Clusters.Served(k.name); err == nil && !k.kind.Empty() {
+			err = f.CanWatch(ctx, *k.kind)
+		}
+		if err != nil {
+			return machine, cluster, err
+		}
+	}
+	return machine, cluster, nil
+}
+
+// hear has the controller hear of them from now on, until the process ends: an informer whose rights are taken away asks until it has
+// them back.
+func (f *following) hear(ctx context.Context, machine, cluster schema.GroupVersionKind) error {
+	if f.heard[machine] && f.heard[cluster] {
+		return nil
+	}
+	m, c := setup.Unstructured(machine), setup.Metadata(cluster)
+	if _, err := f.GetCache().GetInformer(ctx, m); err != nil { // it waits until the first list is in
+		return err
+	}
+	if err := setup.Watch(f.controller, f.Kind(m, f.members.OfMachine), f.Kind(c, f.members.OfCluster, setup.ContentChanged)); err != nil {
+		return err
+	}
+	f.heard[machine], f.heard[cluster] = true, true
+	return nil
+}

@@ -1,0 +1,139 @@
+// Package setup holds what the SetupWithManager methods of Fairlead's controllers share.
+package setup
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"fairlead.dev/fairlead/internal/kube"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/events"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+	"sigs.k8s.io/controller-runtime/pkg/source"
+)
+
+// Manager is a controller-runtime manager with the settings that apply to all of its controllers.
+type Manager struct {
+	manager.Manager
+	Logger *slog.Logger
+	// Client reads from the cache. In the hub it writes only while this process is the leader.
+	Client client.Client
+	// Watcher lists and watches without the cache.
+	Watcher client.WithWatch
+	// Component is the source of events.
+	Component string
+	// WaitReady, if set, blocks until the in-memory state that is built from the caches is complete.
+	WaitReady func(context.Context) error
+	// SyncTimeout limits the wait for caches and WaitReady. Zero keeps the manager's setting.
+	SyncTimeout time.Duration
+	// Paused, if set, stops the reconcilers that are wrapped with Pausable while it returns true.
+	Paused func() bool
+	// Poll shortens polling intervals in tests. Zero keeps the defaults.
+	Poll time.Duration
+}
+
+// NewController adds a controller and returns it, so that the caller can add sources later.
+func (m *Manager) NewController(name string, r reconcile.Reconciler, workers int, sources ...source.Source) (controller.Controller, error) {
+	skip := true // One process may run several managers.
+	c, err := controller.New(name, m.Manager, controller.Options{
+		Reconciler: kube.Patient{Reconciler: r}, MaxConcurrentReconciles: workers, CacheSyncTimeout: m.SyncTimeout, SkipNameValidation: &skip,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("adding controller %s: %w", name, err)
+	}
+	return c, Watch(c, sources...)
+}
+
+// AddController adds a controller with a fixed set of sources.
+func (m *Manager) AddController(name string, r reconcile.Reconciler, workers int, sources ...source.Source) error {
+	_, err := m.NewController(name, r, workers, sources...)
+	return err
+}
+
+// Watch adds sources to a controller.
+func Watch(c controller.Controller, sources ...source.Source) error {
+	for _, s := range sources {
+		if err := c.Watch(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Barrier returns a source that connects queue to a controller and holds back its workers until all
+// caches and in-memory state are complete. begin, if set, runs before the workers start.
+func (m *Manager) Barrier(queue *kube.Queue, begin func(context.Context) error) source.SyncingSource {
+	return barrier{queue, m, begin}
+}
+
+type barrier struct {
+	*kube.Queue
+	manager *Manager
+	begin   func(context.Context) error
+}
+
+func (b barrier) WaitForSync(ctx context.Context) error {
+	if !b.manager.GetCache().WaitForCacheSync(ctx) {
+		return fmt.Errorf("waiting for the caches: %w", ctx.Err())
+	}
+	if b.manager.WaitReady != nil {
+		if err := b.manager.WaitReady(ctx); err != nil {
+			return err
+		}
+	}
+	if b.begin == nil {
+		return nil
+	}
+	return b.begin(ctx)
+}
+
+const pausedInterval = 5 * time.Second
+
+// Pausable skips r while the manager is paused. skipped, if set, is called for each skipped object.
+func (m *Manager) Pausable(r reconcile.Reconciler, skipped func(types.NamespacedName)) reconcile.Reconciler {
+	return reconcile.Func(func(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+		if m.Paused == nil || !m.Paused() {
+			return r.Reconcile(ctx, req)
+		}
+		if skipped != nil {
+			skipped(req.NamespacedName)
+		}
+		return reconcile.Result{RequeueAfter: pausedInterval}, nil
+	})
+}
+
+// Polling shortens the polling requeues of r to m.Poll. It leaves requeues of more than a minute
+// unchanged, so that a missing watch still fails a test.
+func (m *Manager) Polling(r reconcile.Reconciler) reconcile.Reconciler {
+	return reconcile.Func(func(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+		result, err := r.Reconcile(ctx, req)
+		if m.Poll > 0 && result.RequeueAfter <= time.Minute {
+			result.RequeueAfter = min(result.RequeueAfter, m.Poll)
+		}
+		return result, err
+	})
+}
+
+// Recorder returns a recorder whose events have the given action.
+func Recorder[T client.Object](m *Manager, action string) kube.Recorder[T] {
+	return eventsOf[T]{m.GetEventRecorder(m.Component), action}
+}
+
+// eventsOf records events of objects of one kind, all with one action. The recorder counts an event that comes again within
+// minutes. It tells objects apart by their versions too, so it gets them without.
+type eventsOf[T client.Object] struct {
+	events.EventRecorder
+	action string
+}
+
+// Event writes one.
+func (e eventsOf[T]) Event(o T, kind, reason, message string) {
+	c := o.DeepCopyObject().(client.Object)
+	c.SetResourceVersion("")
+	e.Eventf(c, nil, kind, reason, e.action, "%s", message)
+}

@@ -1,0 +1,49 @@
+package manager
+
+import (
+	"log/slog"
+	"reflect"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backend"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/translate"
+	"github.com/prometheus/client_golang/prometheus"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
+)
+
+// Every pointer field of a class except Defaults selects a backend.
+func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
+	mgr, err := manager.New(&rest.Config{Host: "127.0.0.1:1"}, manager.Options{}) // It is never started.
+	if err != nil {
+		t.Fatal(err)
+	}
+	registry := newState(&setup.Manager{Manager: mgr}, Options{Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry()}).backends()
+	if got := registry[0].Type(); got != translate.BackendProxy {
+		t.Errorf("the default backend is %q", got)
+	}
+	seen := map[translate.BackendType]bool{}
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[v1alpha1.LoadBalancerClassSpec]()) {
+		if field.Type.Kind() != reflect.Pointer || field.Name == "Defaults" {
+			continue
+		}
+		l, class := &clusterv1.LoadBalancer{}, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "class"}}
+		reflect.ValueOf(&class.Spec).Elem().FieldByIndex(field.Index).Set(reflect.New(field.Type.Elem()))
+		b := translate.BackendOfClass(class)
+		if b.Type == translate.BackendUnknown || seen[b.Type] {
+			t.Fatalf("%s needs its own type in translate.BackendOfClass", field.Name)
+		}
+		seen[b.Type] = true
+		translate.Validate(l, class, nil) // This panics if a validation function is missing.
+		if d := b.Describe(l, class); d.Class == "" || d.Programmed == "" || b.Delegated && d.Owner == "" {
+			t.Errorf("backend %q has an incomplete description: %+v", b.Type, d)
+		}
+		if registry.For(&backend.Request{LoadBalancer: l, Class: class}).Type() != b.Type {
+			t.Errorf("backend %q is not registered", b.Type)
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package address
+
+import (
+	"context"
+	"slices"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// workers is high because a reconcile mostly waits for the API server.
+const workers = 32
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	return m.AddController("address", r, workers,
+		m.Kind(&v1alpha1.AddressPool{}, func(_ context.Context, o client.Object) []reconcile.Request {
+			// Its quarantine, what it does about silent proxies, or whether it is being restored.
+			return requests(slices.Concat(r.Keeper.ReleasingInPool(o.GetName()), r.Keeper.Held(o.GetName())))
+		}, setup.ContentChanged),
+		// Nobody waits for the missing holders of who is done away with.
+		m.Kind(&v1alpha1.Tenant{}, func(_ context.Context, o client.Object) []reconcile.Request {
+			if t, ok := o.(*v1alpha1.Tenant); ok && t.DeletionTimestamp != nil {
+				return requests(r.Keeper.HeldFor(t.NamespaceName()))
+			}
+			return nil
+		}, setup.ContentChanged),
+		m.Kind(setup.Metadata(kube.NamespaceKind), func(_ context.Context, o client.Object) []reconcile.Request {
+			if o.GetDeletionTimestamp() != nil {
+				return requests(r.Keeper.HeldFor(o.GetName()))
+			}
+			return nil
+		}, setup.ContentChanged),
+		m.Barrier(r.Queue, func(context.Context) error {
+			for _, name := range r.Keeper.Names() {
+				r.Queue.Add("", name)
+			}
+			return nil
+		}),
+	)
+}
+
+func requests(addresses []allocator.Address) []reconcile.Request {
+	var out []reconcile.Request
+	for _, a := range addresses {
+		out = append(out, setup.Request("", a.Object.Name))
+	}
+	return out
+}

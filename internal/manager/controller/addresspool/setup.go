@@ -1,0 +1,14 @@
+package addresspool
+
+import (
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/setup"
+)
+
+// Name identifies the controller in logs, metrics and the --controllers flag.
+const Name = "pool"
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	return m.AddController(Name, r, 1, m.Kind(&v1alpha1.AddressPool{}, nil, setup.ContentChanged), m.Barrier(r.Queue, nil))
+}

@@ -1,0 +1,47 @@
+package class
+
+import (
+	"context"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// Name identifies the controller in logs, metrics and the --controllers flag.
+const Name = "class"
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	return m.AddController(Name, r, 1,
+		m.Kind(&v1alpha1.LoadBalancerClass{}, nil),
+		m.Kind(&v1alpha1.AddressPool{}, func(ctx context.Context, _ client.Object) []reconcile.Request {
+			list := &v1alpha1.LoadBalancerClassList{}
+			if err := m.Client.List(ctx, list); err != nil {
+				m.Logger.Error("classes can't be listed", "err", err)
+			}
+			var out []reconcile.Request
+			for i := range list.Items {
+				out = append(out, setup.Request("", list.Items[i].Name))
+			}
+			return out
+		}, setup.CreatedOrDeleted),
+		m.Kind(&clusterv1.LoadBalancer{}, r.classInDeletion, setup.CreatedOrDeleted),
+	)
+}
+
+// classInDeletion names a LoadBalancer's class if that is to be deleted: it may have been the last that held it.
+func (r *Reconciler) classInDeletion(ctx context.Context, o client.Object) []reconcile.Request {
+	l, ok := o.(*clusterv1.LoadBalancer)
+	if !ok || l.Spec.ClassName == "" {
+		return nil
+	}
+	c := &v1alpha1.LoadBalancerClass{}
+	if err := r.Client.Get(ctx, types.NamespacedName{Name: l.Spec.ClassName}, c); err != nil || c.DeletionTimestamp == nil {
+		return nil
+	}
+	return []reconcile.Request{setup.Request("", c.Name)}
+}

@@ -1,0 +1,39 @@
+package targetgroup
+
+import (
+	"context"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// Name identifies the controller in logs, metrics and the --controllers flag.
+const Name = "targetgroup"
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	later := func(_ context.Context, o client.Object) []reconcile.Request {
+		r.Queue.AddAfter(o.GetNamespace(), o.GetName(), Pause)
+		return nil
+	}
+	return m.AddController(Name, r, 4,
+		m.Kind(&v1alpha1.TargetGroup{}, later, setup.ContentChanged),
+		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
+			t, ok := o.(*v1alpha1.Tenant)
+			if !ok {
+				return nil
+			}
+			list := &v1alpha1.TargetGroupList{}
+			if err := m.Client.List(ctx, list, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy); err != nil {
+				m.Logger.Error("targetgroups can't be listed", "namespace", t.NamespaceName(), "err", err)
+			}
+			for i := range list.Items {
+				later(ctx, &list.Items[i])
+			}
+			return nil
+		}, setup.ContentChanged),
+		m.Barrier(r.Queue, nil),
+	)
+}

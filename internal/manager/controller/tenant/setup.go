@@ -1,0 +1,58 @@
+package tenant
+
+import (
+	"context"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// Name identifies the controller in logs, metrics and the --controllers flag.
+const Name = "tenant"
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	byLabel := func(_ context.Context, o client.Object) []reconcile.Request {
+		if name := o.GetLabels()[v1alpha1.LabelTenant]; name != "" {
+			return []reconcile.Request{setup.Request("", name)}
+		}
+		return nil
+	}
+	inside := m.TenantsOf(client.Object.GetNamespace)
+	later := func(ctx context.Context, o client.Object) []reconcile.Request {
+		for _, req := range inside(ctx, o) {
+			r.Queue.AddAfter("", req.Name, Pause)
+		}
+		return nil
+	}
+	return m.AddController(Name, r, 4,
+		m.Kind(&v1alpha1.Tenant{}, nil),
+		m.Kind(setup.Metadata(kube.NamespaceKind), m.TenantsOf(client.Object.GetName), setup.ContentChanged),
+		m.Kind(&coordinationv1.Lease{}, inside, setup.Named(v1alpha1.AgentLease)),
+		m.Kind(&v1alpha1.TargetGroup{}, later, setup.ContentChanged),
+		m.Kind(&clusterv1.LoadBalancer{}, later, setup.CreatedOrDeleted),
+		m.Kind(&corev1.ServiceAccount{}, byLabel, setup.CreatedOrDeleted),
+		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaSpecChanged),
+		m.Kind(&rbacv1.RoleBinding{}, byLabel), // these three have no generation
+		m.Kind(&rbacv1.ClusterRole{}, byLabel),
+		m.Kind(&rbacv1.ClusterRoleBinding{}, byLabel),
+		m.Barrier(r.Queue, nil),
+	)
+}
+
+// quotaSpecChanged lets through what changes a ResourceQuota's spec: it has no generation, and its status follows each object.
+var quotaSpecChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+	before, ok := e.ObjectOld.(*corev1.ResourceQuota)
+	after, ok2 := e.ObjectNew.(*corev1.ResourceQuota)
+	return !ok || !ok2 || !equality.Semantic.DeepEqual(before.Spec, after.Spec)
+}}

@@ -1,0 +1,21 @@
+package adoption
+
+import (
+	"context"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	// A change to an Address or a pool can resolve a claim or cause a conflict.
+	look := func(context.Context, client.Object) []reconcile.Request { r.Look(); return nil }
+	return m.AddController("adoption", r, 1,
+		m.Kind(&v1alpha1.Address{}, look, setup.ContentChanged),
+		m.Kind(&v1alpha1.AddressPool{}, look, setup.ContentChanged),
+		m.Barrier(r.Queue, func(context.Context) error { r.Look(); return nil }),
+	)
+}

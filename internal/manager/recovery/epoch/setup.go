@@ -1,0 +1,41 @@
+package epoch
+
+import (
+	"context"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	informer, err := m.GetCache().GetInformer(context.Background(), &v1alpha1.Tenant{})
+	if err != nil {
+		return err
+	}
+	if _, err := informer.AddEventHandler(kube.Handler(func(*v1alpha1.Tenant) {}, r.Forget)); err != nil {
+		return err
+	}
+	return m.AddController("epoch", r, 4,
+		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
+			out := []reconcile.Request{setup.Request("", o.GetName())}
+			if t, ok := o.(*v1alpha1.Tenant); ok && t.Status.HubEpoch > 0 {
+				for _, name := range r.Behind(ctx) {
+					out = append(out, setup.Request("", name))
+				}
+			}
+			return out
+		}),
+		m.Kind(&coordinationv1.Lease{}, m.TenantsOf(client.Object.GetNamespace), setup.Named(v1alpha1.AgentLease)),
+		m.Barrier(r.Queue, func(ctx context.Context) error {
+			for _, name := range r.Behind(ctx) {
+				r.Queue.Add("", name)
+			}
+			return nil
+		}),
+	)
+}

@@ -1,0 +1,15 @@
+package leaserefresh
+
+import (
+	"context"
+
+	"fairlead.dev/fairlead/internal/kube/setup"
+)
+
+// workers is high because a reconcile mostly waits for the API server.
+const workers = 32
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	return m.AddController("ask", r, workers, m.Barrier(r.Queue, func(context.Context) error { r.Begin(); return nil }))
+}

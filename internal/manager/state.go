@@ -1,0 +1,203 @@
+package manager
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backend/service"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/manager/allocator"
+	"fairlead.dev/fairlead/internal/manager/controller/address"
+	"fairlead.dev/fairlead/internal/manager/controller/addresspool"
+	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
+	"fairlead.dev/fairlead/internal/manager/controller/tenant"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+	toolscache "k8s.io/client-go/tools/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// state is the in-memory state that the controllers share. Standby replicas maintain it too.
+type state struct {
+	Options
+	mgr      *setup.Manager
+	versions *kube.Versions
+	fleet    *proxytracker.Fleet
+	runner   *proxytracker.Runner
+	keeper   *allocator.Keeper
+	services *service.Services
+	synced   []func() bool
+
+	// These receive changes to the state.
+	loadBalancers *kube.Queue
+	addresses     *address.Reconciler
+	pools         *addresspool.Reconciler
+	tenants       *tenant.Reconciler
+	groups        *targetgroup.Reconciler
+}
+
+func newState(m *setup.Manager, o Options) *state {
+	s := &state{Options: o, mgr: m, versions: kube.NewVersions(), loadBalancers: &kube.Queue{}}
+	enqueue := func(ref ipam.Ref) { s.loadBalancers.Add(ref.Namespace, ref.Name) }
+	s.fleet = proxytracker.New(proxytracker.Options{Logger: o.Logger.With("part", "fleet"), Now: time.Now, Lease: s.readLease, LeaseTimeout: o.Intervals.ProxyLease, WentBack: s.wentBack})
+	s.runner = s.fleet.Runner(proxytracker.Source{Cache: m.GetCache(), Watcher: o.Watcher})
+	s.keeper = allocator.New(allocator.Options{
+		Logger: o.Logger.With("part", "ledger"), Client: m.Client, Reader: m.GetAPIReader(),
+		Settled: s.settled, Trouble: s.fleet.Trouble, PoolsOf: s.poolsOf, Wake: enqueue, Changed: s.sumsChanged,
+	})
+	s.addresses = address.New(address.Options{
+		Logger: s.logger("address"), Client: m.Client, Reader: m.GetAPIReader(),
+		Keeper: s.keeper, Fleet: s.fleet, Wake: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Hold"), Now: time.Now,
+	})
+	s.services = service.New(service.Options{
+		Logger: o.Logger.With("part", "service"), Client: m.Client, Reader: m.GetAPIReader(), Now: time.Now,
+		Granted: func(namespace string) int { return s.keeper.UsageOf(namespace).LoadBalancers },
+		Wake:    enqueue,
+		WakeWaiters: func(namespace string) {
+			for _, r := range s.keeper.Waiting(namespace) {
+				enqueue(r)
+			}
+			s.tenants.NamespaceChanged(context.Background(), namespace)
+		},
+	})
+	s.pools = &addresspool.Reconciler{Client: m.Client, Keeper: s.keeper, Fleet: s.fleet, Queue: &kube.Queue{}, Events: setup.Recorder[*v1alpha1.AddressPool](m, "Release")}
+	s.tenants = tenant.New(tenant.Options{Logger: s.logger(tenant.Name), Client: m.Client, Reader: m.GetAPIReader(), Keeper: s.keeper, Services: s.services.Count, Now: time.Now})
+	s.groups = &targetgroup.Reconciler{Client: m.Client, Fleet: s.fleet, Versions: s.versions, Queue: &kube.Queue{}, Now: time.Now}
+	s.fleet.Subscribe(s.pools.FleetChanged)
+	s.fleet.Subscribe(s.groups.FleetChanged)
+	return s
+}
+
+func (s *state) logger(name string) *slog.Logger { return s.Logger.With("controller", name) }
+
+// remember feeds the ledger and the versions, on standby too.
+func (s *state) remember(ctx context.Context) error {
+	observe := func(o client.Object) { s.versions.Of(o) }
+	for _, m := range []struct {
+		of client.Object
+		to toolscache.ResourceEventHandler
+	}{
+		{&v1alpha1.AddressPool{}, kube.Handler(s.pools.Observe, s.pools.Forget)},
+		{&v1alpha1.Address{}, kube.Handler(
+			func(a *v1alpha1.Address) {
+				s.keeper.Observe(a)
+				s.addresses.Queue.Add("", a.Name)
+			},
+			func(a *v1alpha1.Address) {
+				s.keeper.Forget(a)
+				s.addresses.Forget(a)
+			})},
+		{&clusterv1.LoadBalancer{}, kube.Handler(observe, s.versions.Forget)},
+		{&v1alpha1.TargetGroup{}, kube.Handler(func(g *v1alpha1.TargetGroup) { s.versions.Of(g) }, s.groups.Forget)},
+		{&v1alpha1.LoadBalancerClass{}, kube.Handler(observe, s.versions.Forget)},
+		{&v1alpha1.Tenant{}, kube.Handler(observe, s.versions.Forget)},
+		{&corev1.Service{}, kube.Handler(s.services.Observe, func(*corev1.Service) {})},
+		{&discoveryv1.EndpointSlice{}, kube.Handler(s.services.ObserveSlice, func(*discoveryv1.EndpointSlice) {})},
+	} {
+		informer, err := s.mgr.GetCache().GetInformer(ctx, m.of)
+		if err != nil {
+			return fmt.Errorf("watching %T: %w", m.of, err)
+		}
+		registration, err := informer.AddEventHandler(s.following(m.to))
+		if err != nil {
+			return fmt.Errorf("watching %T: %w", m.of, err)
+		}
+		s.synced = append(s.synced, registration.HasSynced)
+	}
+	return nil
+}
+
+// following has the guard look at what each object follows before its handler takes it in.
+func (s *state) following(h toolscache.ResourceEventHandler) toolscache.ResourceEventHandler {
+	if s.Guard == nil {
+		return h
+	}
+	return toolscache.ResourceEventHandlerFuncs{
+		AddFunc: func(o any) { h.OnAdd(o, false) },
+		UpdateFunc: func(before, o any) {
+			b, ok := before.(client.Object)
+			if n, ok2 := o.(client.Object); ok && ok2 && b.GetUID() == n.GetUID() {
+				s.Guard.Follows(b, n)
+			}
+			h.OnUpdate(before, o)
+		},
+		DeleteFunc: h.OnDelete,
+	}
+}
+
+func (s *state) wentBack(what, before, now string) {
+	if s.Guard != nil {
+		s.Guard.WentBack(what, before, now)
+	}
+}
+
+// Complete waits until all memory is complete.
+func (s *state) complete(ctx context.Context) error {
+	for !s.done() {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("waiting for the ledger: %w", ctx.Err())
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	return s.runner.WaitForSync(ctx)
+}
+
+func (s *state) done() bool {
+	for _, synced := range s.synced {
+		if !synced() {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *state) readLease(ctx context.Context, name string) (*coordinationv1.Lease, error) {
+	l := &coordinationv1.Lease{}
+	return l, s.mgr.GetAPIReader().Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, l)
+}
+
+// settled says whether every proxy that may serve has applied the Addresses up to a version.
+func (s *state) settled(proxyPool string, addresses ack.Version) bool {
+	for _, p := range s.fleet.Pool(proxyPool) {
+		if !p.Out && (!p.Reported || p.Through[ack.Addresses] < addresses) {
+			return false
+		}
+	}
+	return true
+}
+
+// poolsOf names the AddressPools of the classes that a pool of proxies serves.
+func (s *state) poolsOf(proxyPool string) []string {
+	list := &v1alpha1.LoadBalancerClassList{}
+	if err := s.mgr.GetCache().List(context.Background(), list, client.UnsafeDisableDeepCopy); err != nil {
+		s.Logger.Error("classes can't be listed", "err", err)
+	}
+	var out []string
+	for i := range list.Items {
+		if p := list.Items[i].Spec.Proxy; p != nil && p.Pool == proxyPool {
+			out = append(out, list.Items[i].Spec.AddressPools...)
+		}
+	}
+	return out
+}
+
+func (s *state) sumsChanged(pools, namespaces []string) {
+	for _, p := range pools {
+		s.pools.Changed(p)
+	}
+	for _, n := range namespaces {
+		s.services.NamespaceChanged(n)
+		s.tenants.NamespaceChanged(context.Background(), n)
+	}
+}
