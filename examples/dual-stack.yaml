@@ -1,16 +1,16 @@
-# A Service with an address of each family. Its cluster must be dual-stack, and
-# the class's pools must have a range of both: with RequireDualStack it waits
-# until both addresses can be had, and says what is missing.
+# A Service with an IPv6 and an IPv4 address. Apply to a dual-stack tenant cluster after
+# tcp-udp.yaml. First add IPv6 ranges to the AddressPool and the Tenant in hub.yaml.
+# The Service stays pending until both addresses are allocated.
 apiVersion: v1
 kind: Service
 metadata:
-  name: both
+  name: dual-stack
   namespace: default
 spec:
   type: LoadBalancer
   ipFamilyPolicy: RequireDualStack
   ipFamilies: [IPv6, IPv4]
-  selector: {app: dns}
+  selector: {app: echo}
   ports:
-  - {name: dns, protocol: UDP, port: 5353, targetPort: dns}
-  - {name: dns-tcp, port: 5353, targetPort: dns-tcp}
+  - {name: udp, protocol: UDP, port: 5353, targetPort: udp}
+  - {name: tcp, port: 5353, targetPort: tcp}

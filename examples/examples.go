@@ -1,10 +1,9 @@
-// Package examples embeds the manifests of this folder, which the demo applies.
-// The folders below show other things and are not embedded.
+// Package examples embeds the example manifests for the demo and tests.
 package examples
 
 import "embed"
 
-// Manifests holds *.yaml: hub.yaml for the hub, the others for tenant clusters.
+// Manifests contains the YAML files in this directory, without subdirectories.
 //
 //go:embed *.yaml
 var Manifests embed.FS

@@ -1,20 +1,22 @@
-# What the hub's operator writes: where addresses come from, which technology
-# serves them, and which tenant clusters there are.
+# Address pools, classes and two tenants. Apply to the hub.
+# Replace 192.0.2.x with addresses that your network routes to the proxies, and targetCIDRs with
+# the Node networks of your clusters.
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
 metadata:
   name: public
 spec:
-  ranges: [127.80.0.0/25]
+  ranges: [192.0.2.0/25]
+  # Allow Services to request a specific address.
   requestable: true
 ---
-# One address only, to see what happens when a pool is empty.
+# A pool with a single address, for pool-exhaustion.yaml.
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
 metadata:
   name: scarce
 spec:
-  ranges: [127.80.0.200/32]
+  ranges: [192.0.2.200/32]
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
@@ -24,6 +26,8 @@ metadata:
     fairlead.dev/is-default-class: "true"
 spec:
   proxy:
+    # Selects the proxies that run with --pool=edge. Add assignAddresses: true if the proxies
+    # should also configure each address on their hosts.
     pool: edge
   addressPools: [public]
 ---
@@ -36,8 +40,8 @@ spec:
     pool: edge
   addressPools: [scarce]
 ---
-# Pods see their clients' own addresses. The nodes' routes to the clients must
-# lead back through the proxies, and the data plane must be one that can (nftables).
+# Preserves the client's source IP. The proxies must use the nftables data plane, and the Nodes
+# must route replies through the proxies.
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
 metadata:
@@ -53,7 +57,8 @@ kind: Tenant
 metadata:
   name: prod-eu
 spec:
-  targetCIDRs: [127.20.1.0/24]
+  # The proxies forward this tenant's traffic only to these networks.
+  targetCIDRs: [10.20.1.0/24]
   defaultClass: edge
 ---
 apiVersion: fairlead.dev/v1alpha1
@@ -61,5 +66,5 @@ kind: Tenant
 metadata:
   name: prod-us
 spec:
-  targetCIDRs: [127.20.2.0/24]
+  targetCIDRs: [10.20.2.0/24]
   defaultClass: edge

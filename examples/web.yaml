@@ -1,4 +1,7 @@
-# What a tenant writes: Pods, and a Service that reaches them from outside.
+# A web server and a Service of type LoadBalancer. Apply to a tenant cluster, then run:
+#
+#   kubectl get service web
+#   curl http://EXTERNAL-IP:8080/hostname
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,9 +17,12 @@ spec:
     spec:
       containers:
       - name: echo
-        image: hollow
+        image: registry.k8s.io/e2e-test-images/agnhost:2.55
+        args: [netexec, --http-port=8080]
         ports:
         - containerPort: 8080
+        readinessProbe:
+          httpGet: {path: /, port: 8080}
 ---
 apiVersion: v1
 kind: Service

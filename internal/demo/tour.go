@@ -120,19 +120,19 @@ func (t *tour) drainNode(ctx context.Context) (string, error) {
 }
 
 func (t *tour) serveTCPAndUDP(ctx context.Context) (string, error) {
-	if err := t.ApplyExample(ctx, t.us.Cluster, "dns.yaml"); err != nil {
+	if err := t.ApplyExample(ctx, t.us.Cluster, "tcp-udp.yaml"); err != nil {
 		return "", err
 	}
-	address, err := t.verifyService(ctx, t.us, "dns")
-	return fmt.Sprintf("Service dns responds at %s on 5353/UDP, 5353/TCP and 9153/TCP", address), err
+	address, err := t.verifyService(ctx, t.us, "echo")
+	return fmt.Sprintf("Service echo responds at %s on 5353/UDP, 5353/TCP and 9153/TCP", address), err
 }
 
 func (t *tour) shareAddress(ctx context.Context) (string, error) {
-	if err := t.ApplyExample(ctx, t.Hub, "shared.yaml"); err != nil {
+	if err := t.ApplyExample(ctx, t.Hub, "shared-pool.yaml"); err != nil {
 		return "", err
 	}
 	octets := t.Network.Served().Addr().As4()
-	octets[3] = 210 // The only address in shared.yaml.
+	octets[3] = 210 // The only address in shared-pool.yaml.
 	address := netip.AddrFrom4(octets)
 	for i, tenant := range t.Tenants {
 		service := fleet.WebService("shared", "shared")
@@ -147,14 +147,14 @@ func (t *tour) shareAddress(ctx context.Context) (string, error) {
 }
 
 func (t *tour) exhaustPool(ctx context.Context) (string, error) {
-	if err := t.ApplyExample(ctx, t.eu.Cluster, "scarce.yaml"); err != nil {
+	if err := t.ApplyExample(ctx, t.eu.Cluster, "pool-exhaustion.yaml"); err != nil {
 		return "", err
 	}
 	address, err := t.verifyService(ctx, t.eu, "scarce")
 	if err != nil {
 		return "", err
 	}
-	if err := t.ApplyExample(ctx, t.us.Cluster, "scarce.yaml"); err != nil {
+	if err := t.ApplyExample(ctx, t.us.Cluster, "pool-exhaustion.yaml"); err != nil {
 		return "", err
 	}
 	if err := waitForReason(ctx, t.us, "scarce", "PoolExhausted"); err != nil {
@@ -169,7 +169,7 @@ func (t *tour) exhaustPool(ctx context.Context) (string, error) {
 
 func (t *tour) explainProblem(ctx context.Context) (string, error) {
 	const name, reason = "no-such-class", "ClassNotFound"
-	if err := t.ApplyExample(ctx, t.eu.Cluster, "refused.yaml"); err != nil {
+	if err := t.ApplyExample(ctx, t.eu.Cluster, "unknown-class.yaml"); err != nil {
 		return "", err
 	}
 	if err := waitForReason(ctx, t.eu, name, reason); err != nil {

@@ -32,8 +32,8 @@ func TestOnServer(t *testing.T) {
 		name string
 		run  func(*testing.T, *hub)
 	}{
-		{"seed manifests", testSeedManifests},
-		{"seed manifests need their repair", testSeedNeedsRepair},
+		{"examples", testExamples},
+		{"proposal fields", testProposalFields},
 		{"nulls", testNulls},
 		{"every field", testFullObjects},
 		{"refusals", testRefusals},

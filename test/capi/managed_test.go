@@ -34,7 +34,7 @@ func managedControlPlanes(h *hub) {
 		"--kubeconfig=" + h.KubeconfigFor(h.t, "fks-provider-system", "fks-provider"), "--addresses=127.81.0.0/24", "--file=" + filepath.Join(h.t.TempDir(), "fks.json"),
 	}})
 	h.Ensure(h.t, kubetest.Namespace(namespace))
-	names := []string{"entire", "subset", "endpoint", "of-a-class"}
+	names := []string{"entire", "subset", "endpoint", "from-class"}
 	h.Ensure(h.t, fks("FKSControlPlane", namespace, "entire", map[string]any{"version": next}), managedCluster(namespace, "entire", ""))
 	h.Ensure(h.t,
 		fks("FKSControlPlane", namespace, "subset", map[string]any{"version": next}),
@@ -46,7 +46,7 @@ func managedControlPlanes(h *hub) {
 		fks("FKSCluster", namespace, "endpoint", map[string]any{"endpoint": map[string]any{}}),
 		managedCluster(namespace, "endpoint", "FKSCluster"),
 	)
-	for _, o := range documents(h, filepath.Join(root(h.t), "examples", "cluster-api", "unmanaged.yaml")) {
+	for _, o := range documents(h, filepath.Join(root(h.t), "examples", "cluster-api", "cluster-class.yaml")) {
 		u := &unstructured.Unstructured{Object: o}
 		u.SetNamespace(namespace)
 		h.Ensure(h.t, u)

@@ -49,8 +49,8 @@ func TestSingleNode(t *testing.T) {
 func TestHostPortsStayOpen(t *testing.T) {
 	hub, _ := setup(t)
 	node := hub.Nodes[0]
-	hub.kubectl("apply -f examples/pools/proxy-hosts.yaml")
-	t.Cleanup(func() { hub.kubectl("delete -f examples/pools/proxy-hosts.yaml --wait=false") })
+	hub.kubectl("apply -f examples/proxy-hosts.yaml")
+	t.Cleanup(func() { hub.kubectl("delete -f examples/proxy-hosts.yaml --wait=false") })
 	way := hub.expose("on-host", "loadBalancerClass: fairlead.dev/proxy-hosts")
 	if way.Address.Addr() != node.IP() {
 		t.Fatalf("the Service has address %s, want %s", way.Address, node.IP())

@@ -207,7 +207,7 @@ func (h *hub) examples() {
 	h.t.Helper()
 	h.Create(h.t, kubetest.ClusterAPICRD(h.t, "clusterclasses"))
 	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests))
-	for _, file := range []string{"external.yaml", "unmanaged.yaml"} {
+	for _, file := range []string{"external-control-plane.yaml", "cluster-class.yaml", "managed-control-planes.yaml"} {
 		text, err := os.ReadFile("../../examples/cluster-api/" + file)
 		kubetest.Must(h.t, err)
 		for part := range strings.SplitSeq(string(text), "\n---\n") {

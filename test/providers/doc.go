@@ -1,3 +1,3 @@
-// Package providers runs the example providers as they are installed: each a process of its own with the rights of its own
-// ServiceAccount, beside the manager, on a hub that has Cluster API's kinds; and has what the proposals print do there what they say.
+// Package providers tests the example providers and manifests against a real API server. Each
+// provider runs as a separate process with the permissions of its own ServiceAccount.
 package providers

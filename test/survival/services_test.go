@@ -18,6 +18,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -25,7 +26,11 @@ import (
 // externalTrafficPolicy Local moves to another node.
 func localPodMoves(t *testing.T, w *world) {
 	tenant := w.Tenants[1]
-	kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, "local.yaml"))
+	objects, err := w.Network.Example("local-traffic-policy.yaml")
+	kubetest.Must(t, err)
+	deployment := objects[0].Object
+	kubetest.Must(t, unstructured.SetNestedField(deployment, "node-1", "spec", "template", "spec", "nodeSelector", v1.LabelHostname))
+	kubetest.Must(t, tenant.Apply(t.Context(), objects...))
 	address := awaitAddress(t, tenant, "local")
 	service, err := tenant.Service(t.Context(), "local")
 	kubetest.Must(t, err)
@@ -81,11 +86,11 @@ func serviceRemoved(t *testing.T, w *world) {
 	}
 }
 
-// hubService checks that a Service with the class in examples/hub-service.yaml gets the cluster IP
+// hubService checks that a Service with the class in examples/service-class.yaml gets the cluster IP
 // of a Service in the hub.
 func hubService(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
-	kubetest.Must(t, w.ApplyExample(t.Context(), w.Hub, "hub-service.yaml"))
+	kubetest.Must(t, w.ApplyExample(t.Context(), w.Hub, "service-class.yaml"))
 	makeService(t, tenant, "via-hub", "hub")
 	address := awaitAddress(t, tenant, "via-hub")
 	balancer, err := w.LoadBalancerOf(t.Context(), tenant, "via-hub")
@@ -101,11 +106,14 @@ func hubService(t *testing.T, w *world) {
 // if the class preserves it.
 func dualStackAndSourceIP(t *testing.T, w *world) {
 	tenant := w.Tenants[1]
-	for _, file := range []string{"dns.yaml", "dual-stack.yaml", "client-address.yaml"} {
+	for _, file := range []string{"tcp-udp.yaml", "dual-stack.yaml", "source-ip.yaml"} {
 		kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, file))
 	}
-	for name, preserve := range map[string]bool{"both": false, "seen": true} {
+	for name, preserve := range map[string]bool{"dual-stack": false, "source-ip": true} {
 		service := w.waitForService(t, tenant, name)
+		if len(service.Spec.IPFamilies) != 2 {
+			t.Fatalf("Service %s has IP families %v, want two", name, service.Spec.IPFamilies)
+		}
 		for i, family := range service.Spec.IPFamilies {
 			address := netip.MustParseAddr(service.Status.LoadBalancer.Ingress[i].IP)
 			if address.Is6() != (family == v1.IPv6Protocol) {
@@ -117,10 +125,10 @@ func dualStackAndSourceIP(t *testing.T, w *world) {
 					kubetest.Must(t, err)
 					source := netip.MustParseAddrPort(conn.LocalAddr().String()).Addr()
 					kubetest.Must(t, conn.Close())
-					// waitForService probes only the IPv4 node ports.
+					// waitForService does not probe IPv6 node ports or Services with the Local policy.
 					var response traffic.Answer
 					poll.Eventually(t, soon, "a response", func(ctx context.Context) (err error) {
-						response, err = tenant.Request(ctx, route, port.Protocol, "dns")
+						response, err = tenant.Request(ctx, route, port.Protocol, "echo")
 						return err
 					})
 					if seen := netip.MustParseAddrPort(response.Client).Addr().Unmap(); (seen == source) != preserve {

@@ -1,4 +1,4 @@
-# What fks-provider may do in the hub: it writes objects of its own kinds, ClusterEndpoints and kubeconfigs, and nothing else.
+# RBAC for fks-provider, which writes only its own kinds, ClusterEndpoints and Secrets.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -33,7 +33,7 @@ rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusterendpoints]
   verbs: [get, list, watch, create, patch]
-# Kubeconfigs. Kubernetes can't bound creation by name; where Clusters are in namespaces of their own, a Role in each is narrower.
+# For kubeconfig Secrets. To restrict access, use a Role in each Cluster namespace instead.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
@@ -51,7 +51,7 @@ subjects:
   name: fks-provider
   namespace: fks-provider-system
 ---
-# Cluster API's own controllers follow and delete what Clusters refer to.
+# Lets Cluster API's controllers manage the FKS objects that Clusters refer to.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -66,7 +66,8 @@ rules:
   resources: [fkscontrolplanes, fkscontrolplanetemplates]
   verbs: [get, list, watch, create, update, patch, delete]
 ---
-# What people may do who operate clusters, by their role fairlead-provider-operator, which gathers this. No status: that is the provider's.
+# Lets cluster operators edit these kinds, but not their status.
+# Aggregated into the ClusterRole fairlead-provider-operator.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,4 +1,4 @@
-# What foo-provider may do in the hub: it writes objects of its own kind, and events, and nothing else.
+# RBAC for foo-provider, which writes only FooLoadBalancers and Events.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -27,15 +27,16 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [targetgroups, tenants, loadbalancerclasses]
   verbs: [get, list, watch]
-# Whose LoadBalancer it is may be said on the control plane object.
+# An annotation on the control plane object can link a LoadBalancer to its Cluster.
 - apiGroups: [controlplane.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]
-# A provider that names InfraClusters in its Options reads them, to find the credentials that they name. This one has none:
+# A provider that sets Options.InfraClusters also reads those kinds to find credentials:
 # - apiGroups: [infrastructure.cluster.x-k8s.io]
 #   resources: [fooclusters]
 #   verbs: [get]
-# Credentials. In a namespace of its own, a Role with resourceNames is narrower.
+#
+# For credentialRef. To restrict access, use a Role with resourceNames instead.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get]
@@ -56,8 +57,8 @@ subjects:
   name: foo-provider
   namespace: foo-provider-system
 ---
-# What Fairlead's manager may do with these kinds: it makes them from a class's template, adopts those that a LoadBalancer refers
-# to, and deletes them with it. The label has them added to the manager's role fairlead-providers.
+# Lets the Fairlead manager create, adopt and delete FooLoadBalancers.
+# Aggregated into the ClusterRole fairlead-providers.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -72,7 +73,8 @@ rules:
   resources: [fooloadbalancertemplates]
   verbs: [get]
 ---
-# What people may do who operate load balancers, by their role fairlead-provider-operator, which gathers this. No status: that is the provider's.
+# Lets cluster operators edit these kinds, but not their status.
+# Aggregated into the ClusterRole fairlead-provider-operator.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -119,7 +119,7 @@ func (w *Network) bindAs() []string {
 // manifest is an example with its addresses moved into this network.
 func (w *Network) manifest(text string) string {
 	return strings.NewReplacer(
-		"127.80.0.", fmt.Sprintf("%d.80.%d.", w.first(), w.number),
-		"127.20.", fmt.Sprintf("%d.%d.", w.first(), 20+w.number),
+		"192.0.2.", fmt.Sprintf("%d.80.%d.", w.first(), w.number),
+		"10.20.", fmt.Sprintf("%d.%d.", w.first(), 20+w.number),
 	).Replace(text)
 }

@@ -65,13 +65,3 @@ func TestExampleIsMovedIntoItsNetwork(t *testing.T) {
 		t.Errorf("node %s is not among the targets of its tenant", a)
 	}
 }
-
-func TestEveryExampleCanBeRead(t *testing.T) {
-	t.Parallel()
-	for _, name := range []string{"hub.yaml", "web.yaml", "scarce.yaml", "refused.yaml"} {
-		objects, err := (&Network{}).Example(name)
-		if err != nil || len(objects) == 0 {
-			t.Errorf("%s: %d objects, %v", name, len(objects), err)
-		}
-	}
-}

@@ -70,6 +70,9 @@ func (f *Fleet) WaitForService(ctx context.Context, t *Tenant, name string) (s *
 		if len(s.Status.LoadBalancer.Ingress) < len(s.Spec.IPFamilies) {
 			return fmt.Errorf("an address is missing; conditions: %v", s.Status.Conditions)
 		}
+		if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal {
+			return nil // Nodes without a Pod never respond.
+		}
 		for _, node := range t.Nodes() {
 			for _, port := range s.Spec.Ports {
 				if _, err := t.Request(ctx, f.Proxies[0].ToNode(node, uint16(port.NodePort)), port.Protocol, s.Spec.Selector["app"]); err != nil {
