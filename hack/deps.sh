@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# deps.sh COMMAND... : see that these commands are there; as root, install what is missing from Debian.
+# deps.sh COMMAND...: checks that the commands exist. As root, it installs missing ones with apt-get.
 set -euo pipefail
 
 declare -A package=(
@@ -14,7 +14,7 @@ done
 ((${#missing[@]})) || exit 0
 
 if ((EUID)); then
-  echo "missing here; install with: sudo apt-get install --no-install-recommends ${missing[*]}" >&2
+  echo "required packages are missing; run: sudo apt-get install --no-install-recommends ${missing[*]}" >&2
   exit 1
 fi
 echo "installing ${missing[*]}"

@@ -1,5 +1,6 @@
-# programs.sh is for build.sh OUT of a folder whose go.mod names others' programs: it goes there, and ends the script if OUT was made of the
-# same versions by the same Go. Else the script says what takes how long, builds, and calls built.
+# Sourced by the build.sh scripts that build third-party programs into OUT ($1). It changes to the
+# script's directory, and exits if OUT was built from the same dependencies and Go version.
+# Otherwise the script builds its programs and calls finish.
 set -eu
 
 out=$1
@@ -7,33 +8,33 @@ case $out in /*) ;; *) out=$PWD/$out ;; esac
 cd "$(dirname "$0")"
 
 stamp=$({ go env GOVERSION GOOS GOARCH; cat go.mod go.sum build.sh ../programs.sh; } | cksum)
-if [ "$(cat "$out/stamp" 2>/dev/null)" = "$stamp" ]; then # delete OUT as a whole, if at all
+if [ "$(cat "$out/stamp" 2>/dev/null)" = "$stamp" ]; then # To force a rebuild, delete all of OUT.
 	exit 0
 fi
 mkdir -p "$out/crd"
-rm -f "$out/stamp" # none while it is half made
+rm -f "$out/stamp" # An interrupted build must not look up to date.
 start=$(date +%s)
 
-# program NAME PACKAGE: builds one, with the same flags as the main module, so that all share one build cache.
-program() {
+# build_program NAME PACKAGE: builds with the main module's flags in order to share its build cache.
+build_program() {
 	CGO_ENABLED=0 GOGC=off GOMEMLIMIT=3GiB go build -o "$out/$1" -ldflags "-s -w" "$2"
 	echo "  $1 after $(($(date +%s) - start)) s" >&2
 }
 
-# source_of MODULE: says where its files lie.
-source_of() {
+# module_dir MODULE: prints the module's source directory.
+module_dir() {
 	go mod download "$1"
 	go list -m -f '{{.Dir}}' "$1"
 }
 
-# kinds FOLDER: copies the CustomResourceDefinitions that are in it.
-kinds() {
+# copy_crds DIR: copies the CRDs in DIR to OUT/crd.
+copy_crds() {
 	for kind in "$1"/*.yaml; do
-		cat "$kind" >"$out/crd/${kind##*/}" # not its mode: the module cache is read-only
+		cat "$kind" >"$out/crd/${kind##*/}" # cp would keep the module cache's read-only mode.
 	done
 }
 
-built() {
+finish() {
 	printf '%s\n' "$stamp" >"$out/stamp"
 	echo "built $out in $(($(date +%s) - start)) s" >&2
 }

@@ -1,6 +1,9 @@
-// Command components turns config/ into what `clusterctl init --addon fairlead` installs: the kinds, the manager and its rights in
-// addon-components.yaml, with metadata.yaml beside it, and in proxies.yaml what kubectl applies once for proxies, because clusterctl can't carry it.
-// It writes them to OUT/addon-fairlead/VERSION, which is how clusterctl reads a repository on disk, and runs in the root of the repository.
+// Command components generates the files for `clusterctl init --addon fairlead` from config/. Run
+// it in the repository root. It writes these files to OUT/addon-fairlead/VERSION, the layout of a
+// local clusterctl repository:
+//   - addon-components.yaml: the CRDs, the manager and its RBAC objects
+//   - metadata.yaml: the release series
+//   - proxies.yaml: objects that clusterctl cannot manage, to be applied once with kubectl
 package main
 
 import (
@@ -22,9 +25,9 @@ import (
 )
 
 const (
-	// provider is what clusterctl calls us, and the folder of our versions in a repository on disk.
+	// provider is Fairlead's clusterctl provider label and its directory in a local repository.
 	provider = "addon-fairlead"
-	// imageVariable is replaced by clusterctl: no registry is ours.
+	// imageVariable is substituted by clusterctl. Fairlead has no default image registry.
 	imageVariable = "${FAIRLEAD_IMAGE}"
 
 	managerFile  = "config/manager/manager.yaml"
@@ -33,8 +36,8 @@ const (
 )
 
 func main() {
-	version := flag.String("version", "", "of the release, such as v0.1.0: a series of "+metadataFile)
-	out := flag.String("out", "bin/clusterctl/repository", "folder of the repository")
+	version := flag.String("version", "", "release version, such as v0.1.0; its series must be listed in "+metadataFile)
+	out := flag.String("out", "bin/clusterctl/repository", "output directory for the clusterctl repository")
 	flag.Parse()
 	if err := run(*version, *out); err != nil {
 		fmt.Fprintln(os.Stderr, "components:", err)
@@ -74,15 +77,16 @@ func run(version, out string) error {
 
 var releaseVersion = regexp.MustCompile(`^v(0|[1-9][0-9]*)\.(0|[1-9][0-9]*)\.(0|[1-9][0-9]*)(-[0-9A-Za-z.-]+)?$`)
 
-// metadataFor is the metadata, which must have a version's series: clusterctl refuses one without.
+// metadataFor returns the contents of metadataFile. It fails if the file does not list the
+// version's release series, because clusterctl would reject that version.
 func metadataFor(version string) ([]byte, error) {
 	m := releaseVersion.FindStringSubmatch(version)
 	if m == nil {
-		return nil, fmt.Errorf("-version=%q: must be one such as v0.1.0", version)
+		return nil, fmt.Errorf("invalid -version %q: want a version such as v0.1.0", version)
 	}
 	b, err := os.ReadFile(metadataFile)
 	if err != nil {
-		return nil, fmt.Errorf("run it in the root of the repository: %w", err)
+		return nil, fmt.Errorf("this command must run in the repository root: %w", err)
 	}
 	var metadata struct {
 		ReleaseSeries []struct{ Major, Minor int }
@@ -98,7 +102,8 @@ func metadataFor(version string) ([]byte, error) {
 	return nil, fmt.Errorf("-version=%s: %s has no series %s.%s: add it to releaseSeries", version, metadataFile, m[1], m[2])
 }
 
-// objects are all of config/default and config/rbac/cluster-api, in an order in which they can be applied.
+// loadObjects returns the objects of config/default and config/rbac/cluster-api in apply order,
+// split between addon-components.yaml and proxies.yaml.
 func objects() (addon, proxies []*unstructured.Unstructured, err error) {
 	kinds, errKinds := crd.All()
 	hub, errHub := rbac.Hub()
@@ -117,8 +122,10 @@ func objects() (addon, proxies []*unstructured.Unstructured, err error) {
 	return addon, proxies, nil
 }
 
-// forProxies says that clusterctl must not have an object. It takes one Namespace and no more. An upgrade deletes what was installed, and
-// makes it again: meanwhile nobody would hold proxies to their names.
+// isProxyObject reports whether an object belongs in proxies.yaml, outside clusterctl's control.
+// clusterctl supports only one Namespace per provider. It also deletes and recreates objects during
+// an upgrade, which would briefly remove the policy that keeps proxies from impersonating each
+// other.
 func forProxies(o *unstructured.Unstructured) bool {
 	switch o.GetKind() {
 	case "Namespace":
@@ -129,11 +136,11 @@ func forProxies(o *unstructured.Unstructured) bool {
 	return o.GetName() == "fairlead-proxy"
 }
 
-// managers are the objects of config/manager, with the image as clusterctl is told it.
+// managerObjects returns the objects of config/manager with the image replaced by imageVariable.
 func managers() ([]*unstructured.Unstructured, error) {
 	b, err := os.ReadFile(managerFile)
 	if err != nil {
-		return nil, fmt.Errorf("run it in the root of the repository: %w", err)
+		return nil, fmt.Errorf("this command must run in the repository root: %w", err)
 	}
 	var out []*unstructured.Unstructured
 	images := 0
@@ -160,12 +167,13 @@ func managers() ([]*unstructured.Unstructured, error) {
 		out = append(out, o)
 	}
 	if images != 1 {
-		return nil, fmt.Errorf("%s: %d containers have the image fairlead: there must be one, the manager's", managerFile, images)
+		return nil, fmt.Errorf("%s: found %d containers with image \"fairlead\", want exactly one", managerFile, images)
 	}
 	return out, nil
 }
 
-// documents writes objects as YAML that clusterctl doesn't change but for the image.
+// marshalYAML encodes objects as multi-document YAML. It fails if clusterctl's variable
+// substitution would change anything other than the image.
 func documents(objects []*unstructured.Unstructured) ([]byte, error) {
 	var out bytes.Buffer
 	out.WriteString(header)
@@ -174,10 +182,10 @@ func documents(objects []*unstructured.Unstructured) ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s %s: %w", o.GetKind(), o.GetName(), err)
 		}
-		// It reads ${NAME} as a variable, and $$ as $.
+		// clusterctl expands ${NAME} and replaces $$ with $.
 		rest := strings.ReplaceAll(string(b), "image: "+imageVariable, "")
 		if strings.Contains(rest, "${") || strings.Contains(rest, "$$") {
-			return nil, fmt.Errorf("%s %s: has ${ or $$, which clusterctl would replace: write it otherwise", o.GetKind(), o.GetName())
+			return nil, fmt.Errorf("%s %s must not contain ${ or $$, which clusterctl would replace", o.GetKind(), o.GetName())
 		}
 		out.WriteString("---\n")
 		out.Write(b)

@@ -11,8 +11,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// What clusterctl installs, with what is applied for proxies, is all of config/default and config/rbac/cluster-api: that a file was
-// forgotten there too is for test/install to find.
+// The generated files must contain every object of config/default and config/rbac/cluster-api.
+// test/install checks that those directories are themselves complete.
 func TestNothingIsForgotten(t *testing.T) {
 	t.Chdir("../..")
 	addon, proxies, err := objects()
@@ -23,7 +23,7 @@ func TestNothingIsForgotten(t *testing.T) {
 	for _, o := range slices.Concat(addon, proxies) {
 		name := o.GetKind() + " " + o.GetNamespace() + "/" + o.GetName()
 		if is[name] {
-			t.Errorf("%s is there twice", name)
+			t.Errorf("duplicate object %s", name)
 		}
 		is[name] = true
 	}
@@ -48,13 +48,13 @@ func TestNothingIsForgotten(t *testing.T) {
 				}
 				found++
 				if name := o.GetKind() + " " + o.GetNamespace() + "/" + o.GetName(); !is[name] {
-					t.Errorf("%s of %s isn't installed", name, file)
+					t.Errorf("%s from %s is missing from the generated files", name, file)
 				}
 			}
 		}
 	}
 	if found != len(is) {
-		t.Errorf("the folders have %d objects, and %d are installed", found, len(is))
+		t.Errorf("config/ has %d objects, but the generated files have %d", found, len(is))
 	}
 }
 
@@ -64,22 +64,22 @@ func TestWhatClusterctlCarries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// It takes kinds that it doesn't know for namespaced ones, and deletes them in an upgrade.
+	// clusterctl assumes that unknown kinds are namespaced, and deletes them during an upgrade.
 	known := []string{"Namespace", "CustomResourceDefinition", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "ServiceAccount", "Deployment", "PodDisruptionBudget"}
 	var namespaces []string
 	for _, o := range addon {
 		if !slices.Contains(known, o.GetKind()) {
-			t.Errorf("clusterctl doesn't know the kind of %s %s: see that it installs, upgrades and deletes it well, and add it here", o.GetKind(), o.GetName())
+			t.Errorf("%s %s has an untested kind; verify that clusterctl can install, upgrade and delete it, then add the kind to this test", o.GetKind(), o.GetName())
 		}
 		if ns := o.GetNamespace(); ns != "" && ns != "fairlead-system" {
-			t.Errorf("%s %s is in namespace %s, and clusterctl has one only", o.GetKind(), o.GetName(), ns)
+			t.Errorf("%s %s is in namespace %s, want fairlead-system", o.GetKind(), o.GetName(), ns)
 		}
 		if o.GetKind() == "Namespace" {
 			namespaces = append(namespaces, o.GetName())
 		}
 	}
 	if !slices.Equal(namespaces, []string{"fairlead-system"}) {
-		t.Errorf("the namespaces are %v, and clusterctl takes one only", namespaces)
+		t.Errorf("got namespaces %v, want only fairlead-system", namespaces)
 	}
 	var policies int
 	for _, o := range proxies {
@@ -87,11 +87,11 @@ func TestWhatClusterctlCarries(t *testing.T) {
 			policies++
 		}
 		if o.GetKind() == "CustomResourceDefinition" || o.GetKind() == "Deployment" || o.GetName() == "fairlead-manager" {
-			t.Errorf("%s %s is for the manager, not for proxies", o.GetKind(), o.GetName())
+			t.Errorf("%s %s is in proxies.yaml, want it in addon-components.yaml", o.GetKind(), o.GetName())
 		}
 	}
 	if policies == 0 {
-		t.Error("nothing holds proxies to their names")
+		t.Error("proxies.yaml has no ValidatingAdmissionPolicy")
 	}
 }
 
@@ -123,12 +123,12 @@ func TestWhatIsWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := strings.Count(string(b), "${"); n != 1 || !strings.Contains(string(b), "image: ${FAIRLEAD_IMAGE}\n") {
-		t.Errorf("it has %d variables", n)
+		t.Errorf("got %d variables, want only ${FAIRLEAD_IMAGE}", n)
 	}
 	for _, bad := range []string{"${HOME}", "^a$$"} {
 		o := &unstructured.Unstructured{Object: map[string]any{"kind": "ConfigMap", "data": bad}}
 		if _, err := documents([]*unstructured.Unstructured{o}); err == nil || !strings.Contains(err.Error(), "clusterctl would replace") {
-			t.Errorf("%q: %v", bad, err)
+			t.Errorf("data %q: got error %v, want a variable substitution error", bad, err)
 		}
 	}
 }

@@ -1,13 +1,13 @@
 #!/bin/sh
 # build.sh OUT: builds the kube binary at OUT, with progress on stderr. Does nothing if
-# OUT was built from the very same sources by the same Go.
+# OUT was built from the same sources and Go version.
 set -eu
 
 out=$1
 case $out in /*) ;; *) out=$PWD/$out ;; esac
 cd "$(dirname "$0")"
 
-# Contents, not times: in a fresh clone every file is new.
+# Compare contents, because a fresh clone resets modification times.
 stamp=$(
 	{
 		go env GOVERSION GOOS GOARCH
@@ -22,10 +22,10 @@ mkdir -p "$(dirname "$out")"
 tmp=$out.$$
 trap 'rm -f "$tmp" "$tmp.failed"' EXIT
 start=$(date +%s)
-echo "building kube: with an empty build cache about 2,300 packages, 6 minutes of CPU time" >&2
+echo "building kube: about 2,300 packages, 6 minutes of CPU time with an empty build cache" >&2
 
-# The same flags as the main module's build, so that both share one build cache.
-# GOGC=off tunes the compiler, not the result; its heap peaks at 1.1 GB, the linker's at 1.8 GB.
+# Use the main module's flags in order to share its build cache.
+# GOGC=off only speeds up the build. The compiler peaks at 1.1 GB and the linker at 1.8 GB.
 v=k8s.io/component-base/version
 {
 	CGO_ENABLED=0 GOGC=off GOMEMLIMIT=3GiB go build -v -o "$tmp" \
@@ -37,7 +37,7 @@ v=k8s.io/component-base/version
 	[ -t 2 ] && end='\r'
 	while IFS= read -r line; do
 		case $line in
-		*[!A-Za-z0-9./_~-]*) printf '%s\n' "$line" >&2 && continue ;; # not a package: a message
+		*[!A-Za-z0-9./_~-]*) printf '%s\n' "$line" >&2 && continue ;; # Pass diagnostics through.
 		esac
 		n=$((n + 1))
 		if [ "$end" = '\r' ] || [ $((n % 100)) = 0 ]; then

@@ -1,13 +1,12 @@
-// Command kube turns upstream Kubernetes and etcd, as Go modules, into a control plane
-// with nodes that runs as plain processes of one binary: no container, no root, no
-// download. Demo and tests start it through test/framework/testkit.
+// Command kube runs a Kubernetes control plane and simulated nodes as ordinary processes, without
+// containers or root. It is built from the upstream Kubernetes and etcd Go modules. Tests and the
+// demo start it through test/framework/testkit.
 //
-//	kube etcd            one member, for a kube-apiserver beside it
-//	kube kube-apiserver  the real command, version 1.37.2
-//	kube controllers     the controllers of kube-controller-manager that are needed
-//	                     here, and a scheduler of a hundred lines
-//	kube hollow-nodes    Nodes, Pods and NodePorts on loopback addresses (package hollow)
-//	kube kube-proxy      the real command: as root, in a node's network namespace
+//	kube etcd            a single-member etcd
+//	kube kube-apiserver  the upstream API server
+//	kube controllers     a subset of kube-controller-manager, and a minimal scheduler
+//	kube hollow-nodes    simulated Nodes, Pods and node ports (see package hollow)
+//	kube kube-proxy      the upstream kube-proxy; needs root and a network namespace
 //
-// README.md says what building costs and which traps there are.
+// README.md lists build times and known pitfalls.
 package main

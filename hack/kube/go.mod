@@ -169,7 +169,7 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-// Every staging module, at the version that belongs to k8s.io/kubernetes.
+// Pin every staging module to the version that matches k8s.io/kubernetes.
 replace (
 	k8s.io/api => k8s.io/api v0.37.2
 	k8s.io/apiextensions-apiserver => k8s.io/apiextensions-apiserver v0.37.2

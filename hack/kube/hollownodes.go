@@ -16,13 +16,13 @@ import (
 	"fairlead.dev/fairlead/hack/kube/hollow"
 )
 
-// runHollowNodes plays all nodes of one cluster.
+// runHollowNodes simulates all nodes of one cluster.
 func runHollowNodes(ctx context.Context, args []string) error {
 	fs := pflag.NewFlagSet("hollow-nodes", pflag.ContinueOnError)
-	kubeconfig := fs.String("kubeconfig", "", "kubeconfig with cluster-admin rights")
-	cluster := fs.String("cluster-name", "", "named in every answer of a Pod")
+	kubeconfig := fs.String("kubeconfig", "", "path to a kubeconfig with cluster-admin permissions")
+	cluster := fs.String("cluster-name", "", "cluster name that Pods include in their responses")
 	specs := fs.StringArray("node", nil, "NAME=IPv4[,IPv6][,zone=ZONE]; repeat for each node, always in the same order")
-	heartbeat := fs.Duration("heartbeat", 10*time.Second, "time between two renewals of a node's Lease")
+	heartbeat := fs.Duration("heartbeat", 10*time.Second, "interval between node Lease renewals")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -38,13 +38,13 @@ func runHollowNodes(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("reading kubeconfig: %w", err)
 	}
-	cfg.QPS = -1 // no limit: loopback needs none
+	cfg.QPS = -1 // Disable client-side rate limiting.
 	cfg.ContentType = "application/vnd.kubernetes.protobuf"
 	cfg.AcceptContentTypes = "application/vnd.kubernetes.protobuf,application/json"
 	cfg.UserAgent = "hollow-nodes"
 	client, err := kubernetes.NewForConfig(cfg)
 	if err != nil {
-		return fmt.Errorf("making client: %w", err)
+		return fmt.Errorf("creating client: %w", err)
 	}
 	return hollow.Run(ctx, hollow.Options{
 		Client:    client,
@@ -55,26 +55,26 @@ func runHollowNodes(ctx context.Context, args []string) error {
 	})
 }
 
-// parseNode reads NAME=IPv4[,IPv6][,zone=ZONE].
+// parseNode parses a --node value of the form NAME=IPv4[,IPv6][,zone=ZONE].
 func parseNode(s string) (hollow.NodeSpec, error) {
-	wrong := fmt.Errorf("--node %q: want NAME=IPv4[,IPv6][,zone=ZONE]", s)
+	errInvalid := fmt.Errorf("--node %q: want NAME=IPv4[,IPv6][,zone=ZONE]", s)
 	name, rest, _ := strings.Cut(s, "=")
-	words := strings.Split(rest, ",")
-	address, err := netip.ParseAddr(words[0])
+	fields := strings.Split(rest, ",")
+	address, err := netip.ParseAddr(fields[0])
 	if name == "" || err != nil || !address.Is4() {
-		return hollow.NodeSpec{}, wrong
+		return hollow.NodeSpec{}, errInvalid
 	}
 	n := hollow.NodeSpec{Name: name, Address: address}
-	for _, word := range words[1:] {
-		zone, isZone := strings.CutPrefix(word, "zone=")
-		address, err := netip.ParseAddr(word)
+	for _, field := range fields[1:] {
+		zone, isZone := strings.CutPrefix(field, "zone=")
+		address, err := netip.ParseAddr(field)
 		switch {
 		case isZone && n.Zone == "":
 			n.Zone = zone
 		case err == nil && address.Is6() && !address.Is4In6() && !n.Address6.IsValid():
 			n.Address6 = address
 		default:
-			return hollow.NodeSpec{}, wrong
+			return hollow.NodeSpec{}, errInvalid
 		}
 	}
 	return n, nil

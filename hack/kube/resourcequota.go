@@ -11,10 +11,10 @@ import (
 	quotainstall "k8s.io/kubernetes/pkg/quota/v1/install"
 )
 
-// quotaSync is kube-controller-manager's default.
+// quotaSync is kube-controller-manager's default resync period for ResourceQuotas.
 const quotaSync = 5 * time.Minute
 
-// buildResourceQuota adds the controller that counts what quotas limit.
+// buildResourceQuota adds the controller that tracks ResourceQuota usage.
 func (e *controllerEnv) buildResourceQuota(all informerfactory.InformerFactory) error {
 	client := e.client("resourcequota-controller")
 	discover := client.Discovery().ServerPreferredNamespacedResources

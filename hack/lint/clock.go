@@ -14,14 +14,15 @@ import (
 	"strings"
 )
 
-// Clocks jump: where one is set, and from machine to machine. So what decides keeps time.Time, whose differences don't
-// jump, and never compares a time that somebody else wrote with its own.
+// Wall clocks can jump, and they differ between machines. Code that makes decisions must therefore
+// measure durations with time.Time, which is monotonic, and must not compare timestamps in API
+// objects with the local clock.
 
 // exempt lists the folders that only display times or support tests. To exempt a single line, end
 // it with "//wallclock:" and a reason.
 var exempt = []string{"internal/cli", "internal/demo", "internal/dataplane/dataplanetest"}
 
-// written are fields with times of whoever wrote the object.
+// timestampFields are API fields that are set from another machine's clock.
 var written = []string{"RenewTime", "AcquireTime", "CreationTimestamp", "DeletionTimestamp", "LastTransitionTime"}
 
 func checkClock(out io.Writer, root string) error {
@@ -56,19 +57,19 @@ func checkClock(out io.Writer, root string) error {
 		return err
 	})
 	if err == nil && broken > 0 {
-		err = fmt.Errorf("%d uses of a clock that may jump; the rules are in hack/lint/clock.go", broken)
+		err = fmt.Errorf("found %d unsafe uses of the wall clock; see hack/lint/clock.go", broken)
 	}
 	return err
 }
 
-// clockBreach is one use of a clock that may jump.
+// clockViolation is an unsafe use of the wall clock.
 type clockBreach struct {
 	line int
-	// what is used: a method of time.Time, or fields.
+	// subject names the time.Time method or the timestamp fields involved.
 	what, why string
 }
 
-// clockBreaches finds those in a file. text is the file's, or nil to read it.
+// findClockViolations checks one Go file. text is its source, or nil to read it from path.
 func clockBreaches(path string, text any) ([]clockBreach, error) {
 	set := token.NewFileSet()
 	file, err := parser.ParseFile(set, path, text, parser.SkipObjectResolution)
@@ -89,7 +90,8 @@ func clockBreaches(path string, text any) ([]clockBreach, error) {
 	return out, nil
 }
 
-// jumps says what a call uses of a clock that may jump, and what to do; empty: nothing.
+// checkCall returns the offending method or fields and an explanation if a call depends on the wall
+// clock. Otherwise it returns empty strings.
 func jumps(call *ast.CallExpr) (what, why string) {
 	f, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
@@ -98,7 +100,7 @@ func jumps(call *ast.CallExpr) (what, why string) {
 	switch name := f.Sel.Name; name {
 	case "Unix", "UnixNano", "UnixMicro", "UnixMilli":
 		if now, ok := f.X.(*ast.CallExpr); ok && isTime(now.Fun, "Now") {
-			return name, "time.Now()." + name + " jumps where the clock is set: keep the time.Time"
+			return name, "time.Now()." + name + " jumps when the system clock is set; store the time.Time instead"
 		}
 	case "Since", "Until", "Sub", "Before", "After", "Compare":
 		of := fieldsIn(f.X)
@@ -109,7 +111,7 @@ func jumps(call *ast.CallExpr) (what, why string) {
 		if !maps.Equal(of, with) {
 			maps.Copy(of, with)
 			what = strings.Join(slices.Sorted(maps.Keys(of)), ", ")
-			return what, what + " is by somebody else's clock, and compared with another's: see by one's own clock when it changes"
+			return what, what + " is compared with a time from a different clock; record the local time at which the field changes instead"
 		}
 	}
 	return "", ""
@@ -124,7 +126,7 @@ func isTime(e ast.Expr, name string) bool {
 	return ok && x.Name == "time"
 }
 
-// fieldsIn are the fields of written times that an expression reads.
+// fieldsIn returns the timestampFields that an expression reads.
 func fieldsIn(e ast.Expr) map[string]bool {
 	out := map[string]bool{}
 	ast.Inspect(e, func(n ast.Node) bool {

@@ -5,14 +5,14 @@ import "testing"
 func TestClockThatMayJump(t *testing.T) {
 	for code, want := range map[string]int{
 		"_ = time.Now().UnixNano()":                                     1,
-		"_ = time.Now().Add(x).UnixNano()":                              0, // it is hard to see, and rare
+		"_ = time.Now().Add(x).UnixNano()":                              0, // This rare form is not detected.
 		"_ = started.Unix()":                                            0,
 		"_ = time.Since(l.Spec.RenewTime.Time) > x":                     1,
 		"_ = now.Sub(l.Spec.RenewTime.Time) > x":                        1,
 		"_ = l.Spec.RenewTime.Add(x).Before(now)":                       1,
 		"_ = time.Until(o.DeletionTimestamp.Time)":                      1,
 		"_ = c.LastTransitionTime.After(now)":                           1,
-		"_ = a.CreationTimestamp.Compare(b.CreationTimestamp.Time)":     0, // both by the API server's
+		"_ = a.CreationTimestamp.Compare(b.CreationTimestamp.Time)":     0, // Both come from the API server's clock.
 		"_ = a.CreationTimestamp.Before(&b.DeletionTimestamp)":          1,
 		"_ = l.Spec.RenewTime.UTC().Format(time.RFC3339Nano) != before": 0,
 		"_ = time.Since(seen) > x":                                      0,
@@ -22,7 +22,7 @@ func TestClockThatMayJump(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(found) != want {
-			t.Errorf("%s: %+v, want %d", code, found, want)
+			t.Errorf("%s: got violations %+v, want %d", code, found, want)
 		}
 	}
 }

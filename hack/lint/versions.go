@@ -11,8 +11,10 @@ import (
 	"strings"
 )
 
-// beside are the modules beside ours that are built on the same machines, and which of what they share with us must have one version: these
-// paths and all below them; nil is all. MetalLB and Cluster API don't compile with newer Kubernetes libraries than their own, nor these with much of what we have.
+// sharedDependencies maps the repository's other go.mod files to the module path prefixes whose
+// versions must match the main module, so that builds share the compile cache. A nil list means all
+// dependencies. MetalLB and Cluster API need older Kubernetes libraries, so they share only
+// baseDependencies.
 var beside = map[string][]string{
 	"api/go.mod":             nil,
 	"hack/kube/go.mod":       nil,
@@ -22,7 +24,7 @@ var beside = map[string][]string{
 	"test/capi/go.mod":       append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, commonly...),
 }
 
-// commonly are those that hang on nothing of Kubernetes.
+// baseDependencies are the shared modules that do not depend on Kubernetes.
 var commonly = []string{"golang.org/x/crypto", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/text", "google.golang.org/protobuf", "github.com/prometheus"}
 
 func checkVersions(out io.Writer) error {
@@ -47,12 +49,12 @@ func checkVersions(out io.Writer) error {
 		}
 	}
 	if found > 0 {
-		return fmt.Errorf("%d modules have two versions", found)
+		return fmt.Errorf("%d dependency versions differ between go.mod files", found)
 	}
 	return nil
 }
 
-// versions are what a go.mod requires, by module.
+// versions maps module paths to their required versions.
 type versions map[string]string
 
 func requiredBy(file string) (versions, error) {
@@ -75,13 +77,14 @@ func requiredBy(file string) (versions, error) {
 	return out, nil
 }
 
-// disagreements names each module that both require, in different versions; file is theirs.
+// mismatches returns a message for each module that ours and theirs require at different versions.
+// file is the go.mod that theirs was read from.
 func disagreements(ours, theirs versions, file string) []string {
 	var out []string
 	for _, path := range slices.Sorted(maps.Keys(ours)) {
 		if v, both := theirs[path]; both && v != ours[path] {
-			out = append(out, fmt.Sprintf("%s is %s in go.mod and %s in %s: require the same version, so that both share one compile cache; "+
-				"else it, and all that imports it, is compiled twice, which is minutes for Kubernetes", path, ours[path], v, file))
+			out = append(out, fmt.Sprintf("%s is %s in go.mod and %s in %s: require the same version, "+
+				"or the module and its importers are compiled twice", path, ours[path], v, file))
 		}
 	}
 	return out

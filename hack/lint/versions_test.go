@@ -42,12 +42,12 @@ require (
 	if len(got) != 2 ||
 		!strings.HasPrefix(got[0], "golang.org/x/net is v0.50.0 in go.mod and v0.51.0 in hack/kube/go.mod: ") ||
 		!strings.HasPrefix(got[1], "k8s.io/api is v0.37.2 in go.mod and v0.37.1 in hack/kube/go.mod: ") {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want mismatches for golang.org/x/net and k8s.io/api", got)
 	}
 }
 
 func TestAFileThatIsNoModuleIsAnError(t *testing.T) {
 	if got, err := requiredBy(filepath.Join(t.TempDir(), "go.mod")); err == nil {
-		t.Errorf("got %v of no file", got)
+		t.Errorf("got %v for a missing file, want an error", got)
 	}
 }

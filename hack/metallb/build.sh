@@ -1,8 +1,8 @@
 #!/bin/sh
-# build.sh OUT: builds MetalLB's controller at OUT/controller, with its kinds in OUT/crd.
+# build.sh OUT: builds MetalLB's controller at OUT/controller, with its CRDs in OUT/crd.
 . "$(dirname "$0")/../programs.sh"
 
-echo "building MetalLB's controller: with an empty build cache 2 to 4 minutes of CPU time" >&2
-program controller go.universe.tf/metallb/controller
-kinds "$(source_of go.universe.tf/metallb)/config/crd/bases"
-built
+echo "building MetalLB's controller: 2 to 4 minutes of CPU time with an empty build cache" >&2
+build_program controller go.universe.tf/metallb/controller
+copy_crds "$(module_dir go.universe.tf/metallb)/config/crd/bases"
+finish

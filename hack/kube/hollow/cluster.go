@@ -16,9 +16,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// StateAnnotation on a Node tells it to die ("dead": its listening sockets close
-// at once and its heartbeats stop, while open connections live on) or, when it is
-// removed, to come back. On a Pod, "unready" makes its Ready condition False.
+// StateAnnotation injects failures. On a Node, "dead" closes the listeners and stops the heartbeats
+// but keeps established connections. On a Pod, "unready" sets the Ready condition to False.
+// Removing the annotation ends the failure.
 const StateAnnotation = "hollow.fairlead.dev/state"
 
 // Values of StateAnnotation.
@@ -27,18 +27,19 @@ const (
 	StateUnready = "unready"
 )
 
-// NodeSpec is one node to play.
+// NodeSpec describes a simulated node.
 type NodeSpec struct {
 	Name string
-	// Address is the IPv4 address of this node, its InternalIP: a loopback address, or another one that this host has.
+	// Address is the node's IPv4 InternalIP. It must be a loopback address or be assigned to this
+	// host.
 	Address netip.Addr
-	// Address6, if valid, is its IPv6 address: the node and its Pods are dual-stack then.
+	// Address6 is an optional IPv6 address that makes the node and its Pods dual-stack.
 	Address6 netip.Addr
 	// Zone, if not empty, becomes the label topology.kubernetes.io/zone.
 	Zone string
 }
 
-// addresses are those of the node, IPv4 first.
+// addresses returns the node's addresses, IPv4 first.
 func (n *NodeSpec) addresses() []netip.Addr {
 	if n.Address6.IsValid() {
 		return []netip.Addr{n.Address, n.Address6}
@@ -46,23 +47,24 @@ func (n *NodeSpec) addresses() []netip.Addr {
 	return []netip.Addr{n.Address}
 }
 
-// Options of Run. All fields are needed.
+// Options configures Run. All fields are required.
 type Options struct {
 	Client kubernetes.Interface
-	// Cluster is named in every answer of a Pod.
+	// Cluster is the cluster name that Pods include in their responses.
 	Cluster string
-	// Nodes in a stable order: the n-th node's Pods have addresses in 10.244.n.0/24 and fd00:10:244:n::/64.
+	// Nodes must keep their order across restarts, because the nth node uses the Pod CIDRs
+	// 10.244.n.0/24 and fd00:10:244:n::/64.
 	Nodes []NodeSpec
-	// Heartbeat is the time between two renewals of a node's Lease.
+	// Heartbeat is the interval between node Lease renewals.
 	Heartbeat time.Duration
 	Log       *slog.Logger
 }
 
-// Run registers the nodes and plays them until ctx ends. It then closes every
-// socket; Node and Pod objects stay.
+// Run registers the nodes and simulates them until ctx is canceled. It then closes all sockets but
+// does not delete the Node and Pod objects.
 func Run(ctx context.Context, o Options) error {
 	if len(o.Nodes) > 250 {
-		return fmt.Errorf("%d nodes: at most 250 have Pod addresses", len(o.Nodes))
+		return fmt.Errorf("got %d nodes, but at most 250 are supported", len(o.Nodes))
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -72,7 +74,7 @@ func Run(ctx context.Context, o Options) error {
 
 	var all sync.WaitGroup
 	defer all.Wait()
-	defer cancel() // before the wait
+	defer cancel() // Cancel before waiting for the goroutines.
 	byName := map[string]*node{}
 	for _, spec := range o.Nodes {
 		n := &node{
@@ -141,12 +143,12 @@ func Run(ctx context.Context, o Options) error {
 			pods.enqueue)),
 	} {
 		if err != nil {
-			return fmt.Errorf("watching: %w", err)
+			return fmt.Errorf("adding event handler: %w", err)
 		}
 	}
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
-	defer cancel() // before the shutdown
+	defer cancel() // Shutdown blocks until ctx is canceled.
 	if !cache.WaitForCacheSync(ctx.Done(), synced...) {
 		return nil
 	}
@@ -157,12 +159,12 @@ func Run(ctx context.Context, o Options) error {
 			all.Go(func() { p.run(ctx) })
 		}
 	}
-	o.Log.Info("hollow nodes run", "cluster", o.Cluster, "nodes", len(o.Nodes))
+	o.Log.Info("started hollow nodes", "cluster", o.Cluster, "nodes", len(o.Nodes))
 	<-ctx.Done()
 	return nil
 }
 
-// handlers adapts typed functions to an informer, deletions seen late included.
+// handlers adapts typed functions to an informer event handler and unwraps tombstones.
 func handlers[T any](add func(T), update func(old, current T), remove func(T)) cache.ResourceEventHandlerFuncs {
 	return cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(o any) { add(o.(T)) },

@@ -1,35 +1,25 @@
-// Package hollow turns the Nodes, Pods and Services of an API server into real
-// TCP and UDP traffic in one process, without containers and without root.
+// Package hollow simulates the kubelet and kube-proxy of every node of a cluster in one process. It
+// serves real TCP and UDP traffic without containers or root.
 //
-//	Node  → an address of its own, loopback or not, and an IPv6 one where it is
-//	        given; Lease and Ready condition kept fresh
-//	Pod   → an echo server in this process, of HTTP and of datagrams (see echo.go
-//	        for its answers)
-//	Service, EndpointSlice → NodePorts and healthCheckNodePorts on each node's
-//	        address, and :10256/healthz
+// Each Node has its own IP addresses and renews its Lease and Ready condition. Each Pod is an
+// in-process HTTP and UDP echo server (see Response). Node ports, health check node ports and
+// :10256/healthz listen on the node's addresses.
 //
-// Which endpoints a NodePort may use is decided by kube-proxy's own exported
-// code (change trackers, CategorizeEndpoints, ProxyHealthServer), one set a
-// node and family. Only the last hop is ours: an accepted connection is handed to the
-// chosen Pod's server as it is. A UDP flow
-// stays with its endpoint while that is there, as by conntrack.
+// Endpoints are selected by kube-proxy's own libraries, with one instance per node and IP family.
+// Only forwarding is simulated: an accepted connection is passed directly to the selected Pod's
+// server. As with conntrack, a UDP flow keeps its endpoint while that endpoint exists.
 //
-// What differs from a real node, on purpose. test/differential asks the same of the
-// real kube-proxy, and finds no more than this:
-//
-//   - A NodePort with no usable endpoint is closed: clients are refused at once.
-//     (kube-proxy drops, rather than refuses, where externalTrafficPolicy is Local
-//     and only other nodes have endpoints.)
-//   - A Pod sees the client's own address whatever the policy; kube-proxy puts the
-//     node's in its place where externalTrafficPolicy is Cluster.
-//   - Who connects counts as an outside client, even from this machine.
-//   - A Node that is deleted takes its NodePorts along. kube-proxy ends then, but its
-//     rules stay.
-//   - A Pod listens on its declared container ports, or on all if it declares none.
-//     A connection for another port is reset, after it was accepted.
-//   - No SCTP.
-//   - Pods of a node that is told to die run on and are reached through the other
-//     nodes; nothing more is done for them until the node is back.
-//
-// One process serves all nodes of one cluster, as the last hop is inside it.
+// Hollow nodes differ from real nodes in the following ways. test/differential compares them with
+// the real kube-proxy to check that there are no others.
+//   - A node port without a usable endpoint refuses connections. kube-proxy drops the packets
+//     instead if externalTrafficPolicy is Local and only other nodes have endpoints.
+//   - A Pod always sees the client's address. kube-proxy masquerades it if externalTrafficPolicy is
+//     Cluster.
+//   - Every client is treated as external, even one on the same machine.
+//   - Deleting a Node closes its node ports. kube-proxy exits but leaves its rules in place.
+//   - A Pod listens on its declared container ports, or on all ports if it declares none.
+//     Connections to other ports are accepted and then reset.
+//   - SCTP is not supported.
+//   - The Pods of a node marked dead stay reachable through other nodes, but are not reconciled
+//     until the node recovers.
 package hollow

@@ -10,25 +10,25 @@ import (
 	"time"
 )
 
-// Answer says which Pod answered whom. It is the JSON body of every answer; the
-// headers X-Cluster, X-Namespace, X-Pod and X-Node repeat the first part.
+// Response is the JSON body that a Pod returns. It identifies the Pod and the client. The headers
+// X-Cluster, X-Namespace, X-Pod and X-Node repeat the Pod's identity.
 //
-//	GET /hold                  101: one Answer in a line, then each byte sent comes back,
-//	                           until the client closes its side or the Pod ends
-//	GET /stream?every=100ms    one Answer a line, for as long as the client reads
-//	anything else              one Answer
+//	GET /hold                status 101 and one Response line, then echoes until either side closes
+//	GET /stream?every=100ms  one Response line per interval until the client disconnects
+//	any other request        one Response
 //
-// A datagram is answered with one Answer, without a line's end, in a datagram: its method is UDP and its path what came.
+// The reply to a UDP datagram is one Response without a trailing newline, with Method set to "UDP"
+// and Path set to the payload.
 type Answer struct {
 	Cluster   string `json:"cluster"`
 	Namespace string `json:"namespace"`
-	Pod       string `json:"pod"` // its host name
+	Pod       string `json:"pod"`
 	PodIP     string `json:"podIP"`
 	Node      string `json:"node"`
-	Port      int    `json:"port"` // of the Pod
+	Port      int    `json:"port"` // the container port
 	// Client is the address and port that the Pod saw.
 	Client string `json:"client"`
-	Host   string `json:"host"` // as the client named it
+	Host   string `json:"host"` // the request's Host header
 	Method string `json:"method"`
 	Path   string `json:"path"`
 }
@@ -64,7 +64,7 @@ func (e *echo) answer(w http.ResponseWriter, r *http.Request) Answer {
 func (e *echo) once(w http.ResponseWriter, r *http.Request) {
 	a := e.answer(w, r)
 	w.Header().Set("Content-Type", "application/json")
-	// An error here is the client's going away.
+	// The write fails only if the client has disconnected.
 	_ = json.NewEncoder(w).Encode(a)
 }
 
@@ -109,10 +109,10 @@ func (e *echo) hold(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// echoBytes sends back what comes, what was read ahead included.
+// echoBytes writes everything it receives back to conn, starting with the data already buffered.
 func echoBytes(conn net.Conn, ahead *bufio.Reader) {
 	if _, err := io.CopyN(conn, ahead, int64(ahead.Buffered())); err == nil {
-		// Not io.Copy between sockets: splice would cost two more files a connection.
+		// Avoid io.Copy: it would use splice, which takes two more file descriptors per connection.
 		buf := make([]byte, 4096)
 		for {
 			n, err := conn.Read(buf)
@@ -128,7 +128,7 @@ func echoBytes(conn net.Conn, ahead *bufio.Reader) {
 	}
 }
 
-// heldConns are connections that the HTTP server does not know any more.
+// hijackedConns tracks hijacked connections, which http.Server neither waits for nor closes.
 type heldConns struct {
 	mu     sync.Mutex
 	conns  map[net.Conn]bool
@@ -138,7 +138,7 @@ type heldConns struct {
 
 func newHeldConns() *heldConns { return &heldConns{conns: map[net.Conn]bool{}} }
 
-// add returns false after closeAll.
+// add tracks a connection. It returns false if closeAll has been called.
 func (h *heldConns) add(c net.Conn) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -156,7 +156,7 @@ func (h *heldConns) remove(c net.Conn) {
 	h.tellWaiters()
 }
 
-// none returns a channel that is closed once there are none.
+// drained returns a channel that is closed once no connections remain.
 func (h *heldConns) none() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()

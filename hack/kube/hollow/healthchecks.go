@@ -16,20 +16,18 @@ import (
 	"k8s.io/kubernetes/pkg/proxy/healthcheck"
 )
 
-// healthChecks serves a node's :10256/healthz and its Services' healthCheckNodePorts.
+// healthChecks serves a node's :10256/healthz and the healthCheckNodePorts of Services. Only the
+// goroutine of nodeProxy.run may use it.
 //
-// kube-proxy's own health check servers can't be used whole: ServiceHealthServer
-// listens only on addresses that an interface carries, which loopback addresses
-// beyond 127.0.0.1 are not, and ProxyHealthServer.Run can't be stopped. What they
-// answer is theirs: the state is ProxyHealthServer's, bodies and headers are the same.
-//
-// For the goroutine of nodeProxy.run only.
+// It returns the same responses as kube-proxy but cannot reuse its servers. ServiceHealthServer
+// listens only on addresses assigned to an interface, which excludes most loopback addresses, and
+// ProxyHealthServer.Run cannot be stopped.
 type healthChecks struct {
 	address netip.Addr
 	proxy   *healthcheck.ProxyHealthServer
 	log     *slog.Logger
 
-	wanted  map[types.NamespacedName]uint16 // Services that have a port
+	wanted  map[types.NamespacedName]uint16 // healthCheckNodePort by Service
 	local   map[types.NamespacedName]*atomic.Int64
 	changed map[types.NamespacedName]bool
 	open    map[types.NamespacedName]*healthPort
@@ -53,7 +51,7 @@ func newHealthChecks(address netip.Addr, proxy *healthcheck.ProxyHealthServer, l
 	}
 }
 
-// want notes which port a Service asks for; 0 for none.
+// setPort records a Service's healthCheckNodePort. Zero removes it.
 func (h *healthChecks) want(service types.NamespacedName, port uint16) {
 	if port == h.wanted[service] {
 		return
@@ -66,7 +64,7 @@ func (h *healthChecks) want(service types.NamespacedName, port uint16) {
 	}
 }
 
-// count notes how many ready endpoints a Service has on this node.
+// setLocalEndpoints records how many ready endpoints a Service has on this node.
 func (h *healthChecks) count(service types.NamespacedName, n int) {
 	if h.local[service] == nil {
 		if n == 0 {
@@ -80,7 +78,8 @@ func (h *healthChecks) count(service types.NamespacedName, n int) {
 	}
 }
 
-// sync opens and closes what changed. It returns false if it could not open a port.
+// sync opens and closes listeners to match the desired ports. It returns false if it failed to open
+// one.
 func (h *healthChecks) sync(alive bool) bool {
 	if alive == (h.healthz == nil) {
 		for service := range h.wanted {
@@ -106,7 +105,7 @@ func (h *healthChecks) sync(alive bool) bool {
 		}
 		p, err := h.listen(h.wanted[service], h.serviceHandler(service, h.local[service]))
 		if err != nil {
-			h.log.Error("health check node port not opened", "service", service.String(), "port", h.wanted[service], "err", err)
+			h.log.Error("failed to open health check node port", "service", service.String(), "port", h.wanted[service], "err", err)
 			h.changed[service] = true
 			whole = false
 			continue
@@ -119,7 +118,7 @@ func (h *healthChecks) sync(alive bool) bool {
 		mux.HandleFunc("/healthz", h.serveHealthz)
 		p, err := h.listen(healthzPort, mux)
 		if err != nil {
-			h.log.Error("healthz port not opened", "err", err)
+			h.log.Error("failed to open healthz port", "err", err)
 			return false
 		}
 		h.healthz = p
@@ -137,13 +136,14 @@ func (h *healthChecks) listen(port uint16, handler http.Handler) (*healthPort, e
 	}
 	s := &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}
 	go func() {
-		// Always ErrServerClosed: the listener fails only when it is closed.
+		// Serve returns only when the server is closed.
 		_ = s.Serve(l)
 	}()
 	return &healthPort{number: port, server: s}, nil
 }
 
-// close closes the socket and its connections: a dead node answers no check.
+// close closes the listener and its connections, so that health checks on keep-alive connections
+// fail too.
 func (p *healthPort) close() { _ = p.server.Close() }
 
 func (h *healthChecks) serveHealthz(w http.ResponseWriter, _ *http.Request) {
@@ -152,16 +152,16 @@ func (h *healthChecks) serveHealthz(w http.ResponseWriter, _ *http.Request) {
 	health.NodeEligible = &eligible
 	healthHeaders(w)
 	if health.Healthy && eligible {
-		health.LastUpdated = health.CurrentTime // kube-proxy: recent while healthy
+		health.LastUpdated = health.CurrentTime // A healthy kube-proxy reports the current time.
 	} else {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	body, err := json.Marshal(health) // not an Encoder, which ends a line
+	body, err := json.Marshal(health) // json.Encoder would append a newline.
 	if err != nil {
-		h.log.Error("answer of healthz not made", "err", err)
+		h.log.Error("failed to encode healthz response", "err", err)
 		return
 	}
-	// An error here is the client's going away.
+	// The write fails only if the client has disconnected.
 	_, _ = w.Write(body)
 }
 

@@ -20,23 +20,24 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// leaseSeconds is what a kubelet writes; node-lifecycle looks at the renewals only.
+// leaseSeconds is the kubelet's default Lease duration. The node lifecycle controller ignores it
+// and only watches for renewals.
 const leaseSeconds = 40
 
-// node is a kubelet's word about itself: its Node object, its Lease, its Ready condition.
+// node maintains a Node object, its Lease and its Ready condition, as a kubelet does.
 type node struct {
 	spec      NodeSpec
 	client    kubernetes.Interface
 	lister    listers.NodeLister
-	proxies   []*nodeProxy // one an address
+	proxies   []*nodeProxy // one per IP family
 	heartbeat time.Duration
 	log       *slog.Logger
 
 	alive atomic.Bool
-	check chan struct{} // capacity 1: look at the Node object now
+	check chan struct{} // triggers an immediate heartbeat; capacity 1
 }
 
-// Node is the present object, or nil; ProxyHealthServer asks for it.
+// Node returns the cached Node object, or nil if there is none. ProxyHealthServer calls it.
 func (n *node) Node() *v1.Node {
 	obj, err := n.lister.Get(n.spec.Name)
 	if err != nil {
@@ -45,8 +46,7 @@ func (n *node) Node() *v1.Node {
 	return obj
 }
 
-// register creates the Node, or corrects what an earlier process left. It waits
-// for the API server for as long as ctx lives.
+// register creates or updates the Node. It retries transient errors until ctx is canceled.
 func (n *node) register(ctx context.Context, podCIDRs []string) error {
 	for {
 		err := n.tryRegister(ctx, podCIDRs)
@@ -56,7 +56,7 @@ func (n *node) register(ctx context.Context, podCIDRs []string) error {
 		if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || ctx.Err() != nil {
 			return fmt.Errorf("registering node %s: %w", n.spec.Name, err)
 		}
-		n.log.Info("registering node", "err", err)
+		n.log.Info("failed to register node; retrying", "err", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(200 * time.Millisecond):
@@ -106,10 +106,10 @@ func (n *node) tryRegister(ctx context.Context, podCIDRs []string) error {
 	return n.renewLease(ctx)
 }
 
-// observe takes what the API server says of this node.
+// observe handles a change to the Node object.
 func (n *node) observe(obj *v1.Node, alive bool) {
 	if n.alive.Swap(alive) != alive {
-		n.log.Info("node state", "alive", alive)
+		n.log.Info("node state changed", "alive", alive)
 	}
 	for _, p := range n.proxies {
 		p.setNode(alive, obj.Labels)
@@ -122,8 +122,8 @@ func (n *node) observe(obj *v1.Node, alive bool) {
 	}
 }
 
-// run writes heartbeats until ctx ends: a Lease every n.heartbeat, the status
-// whenever somebody else (node-lifecycle) turned Ready away from True.
+// run sends heartbeats until ctx is canceled. It renews the Lease periodically and restores the
+// Ready condition whenever the node lifecycle controller has changed it.
 func (n *node) run(ctx context.Context) {
 	ticker := time.NewTicker(n.heartbeat)
 	defer ticker.Stop()
@@ -183,12 +183,12 @@ func (n *node) patchStatus(ctx context.Context, old *v1.Node) error {
 	return err
 }
 
-// status is what this node says of itself; old, if not nil, keeps its Ready
-// condition's transition time where nothing changed.
+// status returns the Node status to report. If old is non-nil and Ready, the Ready condition keeps
+// its transition time.
 func (n *node) status(old *v1.Node) v1.NodeStatus {
 	now := metav1.Now()
 	ready := v1.NodeCondition{Type: v1.NodeReady, Status: v1.ConditionTrue, Reason: "KubeletReady",
-		Message: "hollow node runs", LastHeartbeatTime: now, LastTransitionTime: now}
+		Message: "hollow node is running", LastHeartbeatTime: now, LastTransitionTime: now}
 	if old != nil && isReady(old) {
 		for _, c := range old.Status.Conditions {
 			if c.Type == v1.NodeReady {

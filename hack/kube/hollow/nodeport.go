@@ -29,8 +29,8 @@ type nodePort struct {
 	sticky   map[netip.Addr]stickyChoice
 }
 
-// stickyChoice remembers a client's endpoint; as with kube-proxy, each new
-// connection starts its time anew.
+// affinityEntry records a client's endpoint for session affinity. As in kube-proxy, each new
+// connection resets the timeout.
 type stickyChoice struct {
 	endpoint string
 	last     time.Time
@@ -48,7 +48,7 @@ func openNodePort(protocol v1.Protocol, at netip.AddrPort, pods podFinder) (*nod
 	return n, err
 }
 
-// network is the name of a protocol's sockets of an address's family.
+// network returns the net package's name for a protocol in a's IP family, such as "tcp4".
 func network(protocol string, a netip.Addr) string {
 	if a.Is4() {
 		return protocol + "4"
@@ -56,7 +56,7 @@ func network(protocol string, a netip.Addr) string {
 	return protocol + "6"
 }
 
-// use sets where new connections go.
+// setBackends sets the endpoints and the session affinity timeout for new connections.
 func (n *nodePort) use(backends []proxy.Endpoint, affinity time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -66,7 +66,7 @@ func (n *nodePort) use(backends []proxy.Endpoint, affinity time.Duration) {
 	}
 }
 
-// serve works until the port is closed.
+// serve forwards traffic until the port is closed.
 func (n *nodePort) serve() { n.socket.serve(n) }
 
 type tcpSocket struct{ *net.TCPListener }
@@ -78,7 +78,7 @@ func (s tcpSocket) serve(n *nodePort) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			// Out of files, most likely: let some close.
+			// The process has probably run out of file descriptors. Back off.
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
@@ -113,7 +113,8 @@ func (s tcpSocket) Close() error {
 	return errors.Join(controlErr, err, s.TCPListener.Close())
 }
 
-// choose picks an endpoint at random, as kube-proxy does, or the client's own one.
+// choose returns the client's previous endpoint if session affinity applies, and otherwise a random
+// one, as kube-proxy does.
 func (n *nodePort) choose(client netip.Addr, now time.Time) proxy.Endpoint {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -133,10 +134,10 @@ func (n *nodePort) choose(client netip.Addr, now time.Time) proxy.Endpoint {
 	return e
 }
 
-// close ends listening; connections that were handed over live on.
+// close stops listening. Connections already passed to Pods stay open.
 func (n *nodePort) close() { _ = n.socket.Close() }
 
-// reset ends a connection with RST, what a client of a closed port sees.
+// reset closes a connection with a TCP RST.
 func reset(c *net.TCPConn) {
 	_ = c.SetLinger(0)
 	_ = c.Close()

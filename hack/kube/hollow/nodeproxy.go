@@ -17,15 +17,15 @@ import (
 
 const (
 	healthzPort = 10256
-	// healthTimeout is kube-proxy's: an update that waits longer makes /healthz fail.
+	// healthTimeout is how long an update can be pending before /healthz fails. It matches
+	// kube-proxy's default.
 	healthTimeout = time.Minute
-	// retryOpen is the wait after a port could not be opened.
+	// listenRetryInterval is the delay before retrying a port that failed to open.
 	retryOpen = 100 * time.Millisecond
 )
 
-// nodeProxy is one node's kube-proxy for one family: informer events go into the trackers, and
-// one goroutine (run) turns what they say has changed into open and closed ports.
-// Work is done for changed Services only.
+// nodeProxy simulates kube-proxy for one node and IP family. Informer events update the change
+// trackers, and the run goroutine opens and closes ports for the Services that changed.
 type nodeProxy struct {
 	node    string
 	address netip.Addr
@@ -35,27 +35,27 @@ type nodeProxy struct {
 	health  *healthcheck.ProxyHealthServer
 	wake    chan struct{} // capacity 1
 
-	mu     sync.Mutex // guards alive and labels, written by events
+	mu     sync.Mutex // guards alive and labels, which event handlers write
 	alive  bool
 	labels map[string]string
 
 	services  *proxy.ServiceChangeTracker
 	endpoints *proxy.EndpointsChangeTracker
 
-	// From here on: run's goroutine only.
+	// Only the run goroutine accesses the fields below.
 	serviceMap   proxy.ServicePortMap
 	endpointsMap proxy.EndpointsMap
 	touched      map[proxy.ServicePortName]bool
 	serving      bool              // whether the node was alive at the last sync
-	nodeLabels   map[string]string // of the last sync
+	nodeLabels   map[string]string // the node's labels at the last sync
 	nodePorts    map[proxy.ServicePortName]*nodePort
 	checks       *healthChecks
 }
 
-// podFinder finds the Pod that runs at an address, or nil.
+// podFinder looks up a running Pod by IP address. It returns nil if there is none.
 type podFinder interface{ at(ip string) *pod }
 
-// newNodeProxies makes one for each address of a node.
+// newNodeProxies returns one nodeProxy for each of a node's addresses.
 func newNodeProxies(n *node, pods podFinder, log *slog.Logger) []*nodeProxy {
 	health := healthcheck.NewProxyHealthServer("", healthTimeout, n)
 	all := []*nodeProxy{}
@@ -119,10 +119,10 @@ func (p *nodeProxy) queue() {
 	}
 }
 
-// run syncs whenever something changed, until ctx ends; then it closes all ports.
-// It must not start before the caches are synced.
+// run syncs after every change until ctx is canceled, and then closes all ports. Call it only after
+// the informer caches have synced.
 func (p *nodeProxy) run(ctx context.Context) {
-	retry := time.NewTimer(0) // the first sync comes at once
+	retry := time.NewTimer(0) // Run the first sync immediately.
 	defer retry.Stop()
 	defer p.closeAll()
 	for {
@@ -138,7 +138,7 @@ func (p *nodeProxy) run(ctx context.Context) {
 	}
 }
 
-// sync returns false if a port could not be opened.
+// sync applies the pending changes. It returns false if it failed to open a port.
 func (p *nodeProxy) sync() bool {
 	p.mu.Lock()
 	alive, labels := p.alive, p.labels
@@ -174,7 +174,7 @@ func (p *nodeProxy) sync() bool {
 	for name, plan := range open {
 		port, err := openNodePort(name.Protocol, netip.AddrPortFrom(p.address, plan.number), p.pods)
 		if err != nil {
-			p.log.Error("node port not opened", "service", name.String(), "protocol", name.Protocol, "port", plan.number, "err", err)
+			p.log.Error("failed to open node port", "service", name.String(), "protocol", name.Protocol, "port", plan.number, "err", err)
 			p.touched[name] = true
 			whole = false
 			continue
@@ -189,14 +189,15 @@ func (p *nodeProxy) sync() bool {
 	return whole
 }
 
-// portPlan is what a node port should be.
+// portPlan is the desired state of a node port.
 type portPlan struct {
 	number   uint16
 	backends []proxy.Endpoint
-	affinity time.Duration // 0: none
+	affinity time.Duration // zero disables session affinity
 }
 
-// plan returns false if the Service's port should not be open on this node.
+// plan returns the desired state of a Service's node port, or false if it should be closed on this
+// node.
 func (p *nodeProxy) plan(name proxy.ServicePortName) (portPlan, bool) {
 	info, ok := p.serviceMap[name]
 	if !ok || !p.serving || info.NodePort() == 0 || info.Protocol() == v1.ProtocolSCTP {

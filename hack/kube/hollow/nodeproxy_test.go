@@ -21,7 +21,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// world is one node's proxy and the Pods that it can reach, without an API server.
+// fixture is a nodeProxy and its Pods, without an API server.
 type world struct {
 	t     *testing.T
 	proxy *nodeProxy
@@ -32,7 +32,7 @@ func (w *world) at(ip string) *pod { return w.pods[ip] }
 
 func newWorld(t *testing.T, address string) *world {
 	w := &world{t: t, pods: map[string]*pod{}}
-	// Never asked: there is no informer that runs.
+	// The informer is never started, so this client sends no requests.
 	none := kubernetes.NewForConfigOrDie(&rest.Config{})
 	n := &node{
 		spec:   NodeSpec{Name: "here", Address: netip.MustParseAddr(address)},
@@ -48,7 +48,7 @@ func newWorld(t *testing.T, address string) *world {
 func (w *world) sync() {
 	w.t.Helper()
 	if !w.proxy.sync() {
-		w.t.Fatal("a port was not opened")
+		w.t.Fatal("sync failed to open a port")
 	}
 }
 
@@ -63,7 +63,7 @@ func (w *world) url(port int32) string {
 	return "http://" + netip.AddrPortFrom(w.proxy.address, uint16(port)).String() + "/"
 }
 
-// ask returns the Pod that answers, or "refused", or "reset".
+// request returns the name of the Pod that responds on a node port, or "refused" or "reset".
 func (w *world) ask(port int32) string {
 	w.t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -87,7 +87,7 @@ func (w *world) ask(port int32) string {
 func (w *world) want(port int32, pod string) {
 	w.t.Helper()
 	if got := w.ask(port); got != pod {
-		w.t.Errorf("port %d: %s, want %s", port, got, pod)
+		w.t.Errorf("port %d: got %s, want %s", port, got, pod)
 	}
 }
 
@@ -111,7 +111,8 @@ func newService(name string, nodePort int32) *v1.Service {
 	return s
 }
 
-// where: "IP node" each; "IP node terminating" for one that ends but serves.
+// newSlice builds an EndpointSlice. Each endpoint has the form "IP node", or "IP node terminating"
+// if it is terminating but still serving.
 func newSlice(service string, where ...string) *discovery.EndpointSlice {
 	s := &discovery.EndpointSlice{AddressType: discovery.AddressTypeIPv4}
 	s.Namespace, s.Name = "default", service+"-1"
@@ -119,7 +120,7 @@ func newSlice(service string, where ...string) *discovery.EndpointSlice {
 	s.Ports = []discovery.EndpointPort{{Name: ptr.To("http"), Protocol: ptr.To(v1.ProtocolTCP), Port: ptr.To[int32](8080)}}
 	for _, w := range where {
 		var ip, node, state string
-		_, _ = fmt.Sscan(w, &ip, &node, &state) // state may be missing
+		_, _ = fmt.Sscan(w, &ip, &node, &state) // The state is optional.
 		s.Endpoints = append(s.Endpoints, discovery.Endpoint{
 			Addresses: []string{ip}, NodeName: &node,
 			Conditions: discovery.EndpointConditions{
@@ -171,7 +172,7 @@ func TestPolicyLocalUsesLocalEndpointsOnly(t *testing.T) {
 	w.sync()
 	w.want(30001, "refused")
 	if s := w.status(30100); s != http.StatusServiceUnavailable {
-		t.Errorf("without a local endpoint: %d", s)
+		t.Errorf("without a local endpoint: got status %d, want 503", s)
 	}
 
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here", "10.244.1.2 there"), false)
@@ -180,15 +181,15 @@ func TestPolicyLocalUsesLocalEndpointsOnly(t *testing.T) {
 		w.want(30001, "a")
 	}
 	if s := w.status(30100); s != http.StatusOK {
-		t.Errorf("with a local endpoint: %d", s)
+		t.Errorf("with a local endpoint: got status %d, want 200", s)
 	}
 
-	// Only a terminating one is left: it still serves, the check tells clients to leave.
+	// The only local endpoint is terminating. It still serves traffic, but the health check fails.
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here terminating", "10.244.1.2 there"), false)
 	w.sync()
 	w.want(30001, "a")
 	if s := w.status(30100); s != http.StatusServiceUnavailable {
-		t.Errorf("with a terminating local endpoint: %d", s)
+		t.Errorf("with a terminating local endpoint: got status %d, want 503", s)
 	}
 }
 
@@ -211,7 +212,7 @@ func TestDeadNodeClosesAllItsPortsAndReopensThem(t *testing.T) {
 	w.sync()
 	w.want(30001, "a")
 	if s := w.status(30100); s != http.StatusOK {
-		t.Errorf("health check node port: %d", s)
+		t.Errorf("health check node port: got status %d, want 200", s)
 	}
 }
 
@@ -241,7 +242,7 @@ func TestPortThatIsTakenOpensOnceItIsFree(t *testing.T) {
 	w.proxy.onService(nil, newService("web", 30001))
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here"), false)
 	if w.proxy.sync() {
-		t.Error("sync says that all is well")
+		t.Error("sync succeeded although the port is in use")
 	}
 	if err := taken.Close(); err != nil {
 		t.Fatal(err)

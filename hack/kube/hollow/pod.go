@@ -16,33 +16,33 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// settle is how long a terminating Pod still takes new connections, so that the
-// word that it ends reaches every node and load balancer first.
+// shutdownDelay is how long a terminating Pod keeps accepting connections, which gives nodes and
+// load balancers time to remove its endpoint.
 const settle = 3 * time.Second
 
-// maxDatagramEcho is how much of a datagram comes back, in bytes.
+// maxDatagramEcho is the maximum number of payload bytes echoed in a UDP reply.
 const maxDatagramEcho = 512
 
-// pod is a running Pod: an HTTP server whose connections, and an echo whose datagrams, the NodePorts hand over.
+// pod is a running Pod: an HTTP and UDP echo server that receives its traffic from node ports.
 type pod struct {
 	key  types.NamespacedName
 	uid  types.UID
 	ips  []netip.Addr // IPv4 first
 	node *podNode
 	who  Answer
-	// ports that it listens on; empty: all.
+	// ports holds the declared container ports. If it is empty, the Pod listens on all ports.
 	ports map[podPort]bool
-	// preStop is how long its containers sleep before they are told to end.
+	// preStop is the longest preStop sleep of the Pod's containers.
 	preStop time.Duration
 
 	conns  *handoff
 	server *http.Server
 	held   *heldConns
 
-	once  sync.Once     // guards the start of the termination
+	once  sync.Once     // ensures that termination starts only once
 	death chan struct{} // closed by kill
 	kills sync.Once
-	end   chan struct{} // closed when the termination is through
+	end   chan struct{} // closed when termination has finished
 }
 
 type podPort struct {
@@ -74,10 +74,10 @@ func startPod(cluster string, obj *v1.Pod, ips []netip.Addr, node *podNode) *pod
 	p.server = &http.Server{
 		Handler:           newEcho(p.who, p.held),
 		ReadHeaderTimeout: time.Minute,
-		ErrorLog:          log.New(io.Discard, "", 0), // clients that go away are no news
+		ErrorLog:          log.New(io.Discard, "", 0), // Client disconnects are expected.
 	}
 	go func() {
-		// Always ErrServerClosed, as the listener fails only when it is closed.
+		// Serve returns only when the server is closed.
 		_ = p.server.Serve(p.conns)
 	}()
 	return p
@@ -87,8 +87,8 @@ func (p *pod) listens(protocol v1.Protocol, port int) bool {
 	return len(p.ports) == 0 || p.ports[podPort{protocol, port}]
 }
 
-// offer hands a connection over. It returns false if this Pod does not listen on
-// the port or has stopped listening; the connection is then still the caller's.
+// offer passes a connection to the Pod. It returns false if the Pod is not listening on the port,
+// in which case the caller must close the connection.
 func (p *pod) offer(c *net.TCPConn, port int) bool {
 	if !p.listens(v1.ProtocolTCP, port) {
 		return false
@@ -96,7 +96,7 @@ func (p *pod) offer(c *net.TCPConn, port int) bool {
 	return p.conns.offer(&podConn{TCPConn: c, local: &net.TCPAddr{IP: p.ips[0].AsSlice(), Port: port}})
 }
 
-// answer is what it says to a datagram; nil if it doesn't listen on the port or has stopped listening.
+// reply returns the response to a datagram, or nil if the Pod is not listening on the port.
 func (p *pod) answer(client netip.AddrPort, port int, datagram []byte) []byte {
 	if !p.listens(v1.ProtocolUDP, port) || p.conns.isClosed() {
 		return nil
@@ -110,9 +110,9 @@ func (p *pod) answer(client netip.AddrPort, port int, datagram []byte) []byte {
 	return b
 }
 
-// terminate begins, once, what the end of a Pod begins: after the preStop hook's sleep, what SIGTERM
-// begins in a well-behaved container: it listens for a while, then lets open requests and held connections
-// end until the grace period is over, then cuts. It returns at once; done is called at the end.
+// terminate starts a graceful shutdown in the background and calls done when it finishes. The Pod
+// accepts connections for its preStop sleep plus shutdownDelay, then waits for open connections,
+// and closes any that remain when the grace period expires. Only the first call has an effect.
 func (p *pod) terminate(grace time.Duration, done func()) {
 	p.once.Do(func() {
 		go func() {
@@ -128,7 +128,8 @@ func (p *pod) terminate(grace time.Duration, done func()) {
 			case <-ctx.Done():
 			case <-p.death:
 			}
-			// An error says that time is over; kill cuts what is left.
+			// Shutdown fails if the grace period expires. The deferred kill closes the remaining
+			// connections.
 			_ = p.server.Shutdown(ctx)
 			select {
 			case <-p.held.none():
@@ -139,7 +140,7 @@ func (p *pod) terminate(grace time.Duration, done func()) {
 	})
 }
 
-// ended tells whether a termination is through.
+// isTerminated reports whether graceful shutdown has finished.
 func (p *pod) ended() bool {
 	select {
 	case <-p.end:
@@ -149,7 +150,7 @@ func (p *pod) ended() bool {
 	}
 }
 
-// kill closes everything at once.
+// kill closes the Pod's listener and connections immediately.
 func (p *pod) kill() {
 	p.kills.Do(func() {
 		close(p.death)
@@ -206,7 +207,7 @@ func (h *handoff) Close() error {
 
 func (h *handoff) Addr() net.Addr { return &net.TCPAddr{} }
 
-// podConn shows a Pod its own address as the local one, as after kube-proxy's DNAT.
+// podConn reports the Pod's IP as its local address, as a connection does after kube-proxy's DNAT.
 type podConn struct {
 	*net.TCPConn
 	local net.Addr

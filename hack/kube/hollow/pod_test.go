@@ -20,21 +20,21 @@ func TestAddressesAreReusedLate(t *testing.T) {
 	a.free(first)
 	second, ok := a.take("")
 	if !ok || first == second || !a.owns(second) {
-		t.Errorf("%s, then %s", first, second)
+		t.Errorf("after releasing %s: got %s, want a different IP in the node's range", first, second)
 	}
 	if again, _ := a.take(first.String()); again != first {
-		t.Errorf("wanted %s, got %s", first, again)
+		t.Errorf("requested %s, got %s", first, again)
 	}
 	if other, _ := a.take("192.0.2.1"); !a.owns(other) {
-		t.Errorf("an address of elsewhere: %s", other)
+		t.Errorf("got %s, want an IP in the node's range", other)
 	}
 	for range podsPerNode - 3 {
 		if _, ok := a.take(""); !ok {
-			t.Fatal("no address left")
+			t.Fatal("the range was exhausted too early")
 		}
 	}
 	if ip, ok := a.take(""); ok {
-		t.Errorf("one too many: %s", ip)
+		t.Errorf("allocated %s from an exhausted range", ip)
 	}
 }
 
@@ -104,22 +104,22 @@ func TestHeldConnectionKeepsATerminatingPodUntilItsGraceIsOver(t *testing.T) {
 	done := make(chan struct{})
 	p.terminate(3*time.Second, func() { close(done) })
 	if _, ok := dialPod(t, p); !ok {
-		t.Error("refuses at once")
+		t.Error("Pod rejected a connection as soon as termination began")
 	}
 	began := time.Now()
 	rest, err := io.ReadAll(r)
 	if string(rest) != "hello" {
-		t.Errorf("%q, %v", rest, err)
+		t.Errorf("got %q, %v, want \"hello\"", rest, err)
 	}
 	if d := time.Since(began); d < 2*time.Second {
-		t.Errorf("cut after %s", d)
+		t.Errorf("connection closed after %s, want at least 2s", d)
 	}
 	<-done
 	if !p.ended() {
-		t.Error("not ended")
+		t.Error("Pod has not terminated")
 	}
 	if _, ok := dialPod(t, p); ok {
-		t.Error("takes a connection after its end")
+		t.Error("terminated Pod accepted a connection")
 	}
 }
 
@@ -131,7 +131,7 @@ func TestPodWithoutConnectionsEndsAfterItSettled(t *testing.T) {
 		p.terminate(30*time.Second, func() { close(done) })
 		<-done
 		if d := time.Since(began); d < settle || d > settle+time.Second {
-			t.Errorf("after %s", d)
+			t.Errorf("Pod terminated after %s, want about %s", d, settle)
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestPodListensWhileItsPreStopHookSleeps(t *testing.T) {
 		p.terminate(30*time.Second, func() { close(done) })
 		<-done
 		if d := time.Since(began); d < 6*time.Second+settle || d > 7*time.Second+settle {
-			t.Errorf("after %s", d)
+			t.Errorf("Pod terminated after %s, want about %s", d, 6*time.Second+settle)
 		}
 	})
 }

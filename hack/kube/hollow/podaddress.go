@@ -8,17 +8,18 @@ import (
 // podsPerNode is how many Pod addresses a node has: .1 to .250 of its /24.
 const podsPerNode = 250
 
-// podCIDRs are the ranges of the node with this number, counted from 1: IPv4, and IPv6 if it has two families.
+// podCIDRs returns the Pod CIDRs of the node with the given 1-based index: IPv4, followed by IPv6
+// if families is 2.
 func podCIDRs(index, families int) []string {
 	return []string{fmt.Sprintf("10.244.%d.0/24", index), netip.PrefixFrom(podAddress6(index, 0), 64).String()}[:families]
 }
 
-// podAddress6 is the IPv6 address that goes with an IPv4 one.
+// podAddress6 returns the IPv6 counterpart of the Pod IP 10.244.index.last.
 func podAddress6(index int, last byte) netip.Addr {
 	return netip.AddrFrom16([16]byte{0xfd, 0, 0, 0x10, 0x02, 0x44, 0, byte(index), 15: last})
 }
 
-// addresses hands out one node's Pod addresses. Not for concurrent use.
+// ipAllocator allocates the Pod IPs of one node. It is not safe for concurrent use.
 type addresses struct {
 	index int
 	used  map[netip.Addr]bool
@@ -29,9 +30,9 @@ func newAddresses(index int) *addresses {
 	return &addresses{index: index, used: map[netip.Addr]bool{}}
 }
 
-// take returns wanted if it is free, else the free address that was freed or never
-// used for the longest: an address just freed is not given to another Pod at once.
-// It returns false when all are taken.
+// allocate returns the preferred IP if it is available, and otherwise the next free IP in
+// round-robin order, which delays the reuse of released IPs. It returns false if the range is
+// exhausted.
 func (a *addresses) take(wanted string) (netip.Addr, bool) {
 	if ip, err := netip.ParseAddr(wanted); err == nil && a.owns(ip) && !a.used[ip] {
 		a.used[ip] = true

@@ -28,23 +28,23 @@ type podRunner struct {
 	cluster string
 	log     *slog.Logger
 	queue   workqueue.TypedRateLimitingInterface[types.NamespacedName]
-	nodes   map[string]*podNode // the set never changes
+	nodes   map[string]*podNode // The keys never change.
 
 	mu     sync.RWMutex // guards the maps and podNode's fields
 	byName map[types.NamespacedName]*pod
 	byIP   map[string]*pod
 }
 
-// podNode is what the podRunner knows of one node.
+// podNode is the podRunner's state for one node.
 type podNode struct {
 	name      string
 	index     int
-	hosts     []netip.Addr // the node's own
+	hosts     []netip.Addr // the node's addresses
 	alive     bool
 	addresses *addresses
 }
 
-// ips are a Pod's addresses: the one given, and one of each further family that its node has.
+// ips returns a Pod's IPv4 address, followed by its IPv6 counterpart if the node is dual-stack.
 func (n *podNode) ips(ip netip.Addr) []netip.Addr {
 	ips := []netip.Addr{ip}
 	if len(n.hosts) > 1 {
@@ -71,14 +71,15 @@ func newPodRunner(o Options, pods informers.PodInformer) *podRunner {
 	return r
 }
 
-// at returns the Pod that runs at an address, or nil.
+// podByIP returns the running Pod with the given IP, or nil.
 func (r *podRunner) at(ip string) *pod {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.byIP[ip]
 }
 
-// setAlive tells whether a node's kubelet works: if not, nothing is done for its Pods.
+// setAlive records whether a node's kubelet is up. Pods on a dead node are not started, updated or
+// gracefully terminated.
 func (r *podRunner) setAlive(node string, alive bool) {
 	r.mu.Lock()
 	n := r.nodes[node]
@@ -90,7 +91,7 @@ func (r *podRunner) setAlive(node string, alive bool) {
 	}
 	all, err := r.lister.List(labels.Everything())
 	if err != nil {
-		r.log.Error("listing pods", "err", err)
+		r.log.Error("failed to list Pods", "err", err)
 		return
 	}
 	for _, p := range all {
@@ -106,7 +107,8 @@ func (r *podRunner) enqueue(p *v1.Pod) {
 	}
 }
 
-// run works until ctx ends, then stops all Pods without touching their objects.
+// run reconciles Pods until ctx is canceled. It then stops their servers without changing the Pod
+// objects.
 func (r *podRunner) run(ctx context.Context) {
 	var workers sync.WaitGroup
 	for range podWorkers {
@@ -129,7 +131,7 @@ func (r *podRunner) work(ctx context.Context) {
 			return
 		}
 		if err := r.reconcile(ctx, key); err != nil && ctx.Err() == nil {
-			r.log.Info("pod", "pod", key.String(), "err", err)
+			r.log.Info("failed to reconcile Pod", "pod", key.String(), "err", err)
 			r.queue.AddRateLimited(key)
 		} else {
 			r.queue.Forget(key)
@@ -138,7 +140,7 @@ func (r *podRunner) work(ctx context.Context) {
 	}
 }
 
-// reconcile is called for one key by one worker at a time.
+// reconcile starts, updates or terminates a Pod. It is never called concurrently for the same key.
 func (r *podRunner) reconcile(ctx context.Context, key types.NamespacedName) error {
 	obj, err := r.lister.Pods(key.Namespace).Get(key.Name)
 	if apierrors.IsNotFound(err) {
@@ -158,7 +160,7 @@ func (r *podRunner) reconcile(ctx context.Context, key types.NamespacedName) err
 	}
 	node := r.nodes[obj.Spec.NodeName]
 	if node == nil {
-		return nil // a new Pod of the name, not ours (yet)
+		return nil // The Pod was recreated and is not bound to a hollow node.
 	}
 	r.mu.RLock()
 	alive := node.alive
@@ -197,7 +199,7 @@ func (r *podRunner) keepRunning(ctx context.Context, key types.NamespacedName, o
 	}
 	_, err = r.client.CoreV1().Pods(key.Namespace).Patch(ctx, key.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return nil // gone, or another Pod of the same name; its event follows
+		return nil // The Pod was deleted or recreated, which triggers another reconcile.
 	}
 	return err
 }

@@ -10,8 +10,8 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// statusPatch returns the strategic merge patch that makes a running Pod's status
-// true, or nil if it is. The Pod's UID in it is a precondition.
+// statusPatch returns a strategic merge patch for a running Pod's status, or nil if the status is
+// up to date. The patch includes the Pod's UID as a precondition.
 func statusPatch(p *v1.Pod, ips, hosts []netip.Addr) ([]byte, error) {
 	status := v1.PodStatus{Phase: v1.PodRunning, PodIP: ips[0].String(), HostIP: hosts[0].String()}
 	for _, ip := range ips {

@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// flowIdle is conntrack's bound for a UDP flow that was answered.
+	// flowIdleTimeout matches conntrack's default timeout for established UDP flows.
 	flowIdle = 2 * time.Minute
-	// sweepFlows is how many flows there are at least when those that ended are looked for.
+	// minSweepFlows is the minimum number of flows at which expired flows are removed.
 	sweepFlows = 1024
 )
 
-// udpSocket answers datagrams with the endpoint that their flow has, as conntrack keeps it for kube-proxy: a flow goes to
-// another endpoint only when its own is gone.
+// udpSocket serves a UDP node port. Like conntrack, it keeps each flow on the same endpoint until
+// that endpoint is removed.
 type udpSocket struct {
 	*net.UDPConn
-	flows map[netip.AddrPort]udpFlow // by client; serve's goroutine only
-	sweep int                        // when there are that many
+	flows map[netip.AddrPort]udpFlow // keyed by client address; accessed only by serve
+	sweep int                        // number of flows that triggers the next removal of expired flows
 }
 
 type udpFlow struct {
@@ -37,7 +37,7 @@ func (s *udpSocket) serve(n *nodePort) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			continue // an earlier answer could not be delivered
+			continue // An earlier reply could not be delivered.
 		}
 		client = netip.AddrPortFrom(client.Addr().Unmap(), client.Port())
 		to := s.choose(n, client, time.Now())
@@ -46,7 +46,7 @@ func (s *udpSocket) serve(n *nodePort) {
 			continue
 		}
 		if out := p.answer(client, to.Port(), in[:size]); out != nil {
-			// An error here is the client's going away.
+			// The write fails only if the client is gone.
 			_, _ = s.WriteToUDPAddrPort(out, client)
 		}
 	}
@@ -72,7 +72,7 @@ func (s *udpSocket) choose(n *nodePort, client netip.AddrPort, now time.Time) pr
 	return e
 }
 
-// endpoint finds one among those of the present, or nil.
+// endpoint returns the current endpoint with the given name, or nil.
 func (n *nodePort) endpoint(name string) proxy.Endpoint {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// dns adds UDP port 53 beside the Service's TCP port, on the same node port.
+// withDNSPort adds UDP port 53 to a Service, with the same node port as its TCP port.
 func dns(s *v1.Service) *v1.Service {
 	s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "dns", Protocol: v1.ProtocolUDP, Port: 53, NodePort: s.Spec.Ports[0].NodePort})
 	return s
@@ -36,7 +36,7 @@ func (w *world) dial(port uint16) *net.UDPConn {
 	return c
 }
 
-// say sends a datagram and returns who answered, or "refused", or "silence".
+// send sends a datagram and returns the name of the Pod that replies, or "refused" or "timeout".
 func (w *world) say(c *net.UDPConn, text string) string {
 	w.t.Helper()
 	if _, err := c.Write([]byte(text)); err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
@@ -52,7 +52,7 @@ func (w *world) say(c *net.UDPConn, text string) string {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "refused"
 	case errors.As(err, &timeout) && timeout.Timeout():
-		return "silence"
+		return "timeout"
 	case err != nil:
 		w.t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func (w *world) say(c *net.UDPConn, text string) string {
 		w.t.Fatal(err)
 	}
 	if a.Method != "UDP" || a.Path != text || a.Client != c.LocalAddr().String() || a.Port != 8053 {
-		w.t.Errorf("answer %+v", a)
+		w.t.Errorf("unexpected response %+v", a)
 	}
 	return a.Pod
 }
@@ -74,14 +74,14 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	w.sync()
 	c := w.dial(30001)
 	if got := w.say(c, "hello"); got != "refused" {
-		t.Errorf("without endpoints: %s", got)
+		t.Errorf("without endpoints: got %s, want refused", got)
 	}
 	w.proxy.onSlice(dnsSlice(newSlice("web", "10.244.1.1 here", "10.244.1.2 there")), false)
 	w.sync()
 	first := w.say(c, "hello")
 	for range 20 {
 		if got := w.say(c, "again"); got != first {
-			t.Fatalf("moved from %s to %s", first, got)
+			t.Fatalf("flow moved from Pod %s to Pod %s", first, got)
 		}
 	}
 	seen := map[string]bool{}
@@ -89,7 +89,7 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 		seen[w.say(w.dial(30001), "hello")] = true
 	}
 	if !seen["a"] || !seen["b"] {
-		t.Errorf("40 flows went to %v", seen)
+		t.Errorf("40 flows reached %v, want both Pods", seen)
 	}
 	left, rest := "10.244.1.1 here", "a"
 	if first == "a" {
@@ -98,13 +98,13 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	w.proxy.onSlice(dnsSlice(newSlice("web", left)), false)
 	w.sync()
 	if got := w.say(c, "moved"); got != rest {
-		t.Errorf("its endpoint is gone: %s", got)
+		t.Errorf("after removing the flow's endpoint: got %s, want %s", got, rest)
 	}
-	w.want(30001, rest) // TCP, on the same number
+	w.want(30001, rest) // TCP uses the same port number.
 	w.proxy.setNode(false, nil)
 	w.sync()
 	if got := w.say(c, "dead"); got != "refused" {
-		t.Errorf("of a dead node: %s", got)
+		t.Errorf("on a dead node: got %s, want refused", got)
 	}
 }
 
@@ -112,12 +112,12 @@ func TestPodAnswersNoDatagramsOfOtherPorts(t *testing.T) {
 	w := newWorld(t, "127.30.0.9")
 	w.run("a", "10.244.1.1")
 	slice := dnsSlice(newSlice("web", "10.244.1.1 here"))
-	slice.Ports[1].Port = ptr.To[int32](8080) // TCP only
+	slice.Ports[1].Port = ptr.To[int32](8080) // The Pod declares this port only for TCP.
 	w.proxy.onService(nil, dns(newService("web", 30001)))
 	w.proxy.onSlice(slice, false)
 	w.sync()
-	if got := w.say(w.dial(30001), "hello"); got != "silence" {
-		t.Errorf("answered by %s", got)
+	if got := w.say(w.dial(30001), "hello"); got != "timeout" {
+		t.Errorf("got %s, want timeout", got)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestEachFamilyHasItsPorts(t *testing.T) {
 	n := &node{spec: NodeSpec{Name: "here", Address: netip.MustParseAddr("127.30.0.11"), Address6: netip.MustParseAddr("::1")}}
 	both := newNodeProxies(n, w, slog.New(slog.DiscardHandler))
 	if len(both) != 2 || both[0].family != v1.IPv4Protocol || both[1].family != v1.IPv6Protocol {
-		t.Fatalf("%d proxies", len(both))
+		t.Fatalf("got %d proxies, want one for IPv4 and one for IPv6", len(both))
 	}
 	w.run("four", "10.244.1.1")
 	w.run("six", "fd00:10:244:1::1")

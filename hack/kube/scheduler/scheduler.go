@@ -1,8 +1,7 @@
-// Package scheduler turns Pods without a node into bindings. It is no
-// kube-scheduler (that costs 75 CPU seconds to compile): a Pod goes to the node
-// with the fewest Pods among those that are Ready, schedulable and free of
-// NoSchedule and NoExecute taints, and that match the Pod's nodeSelector; room for
-// Pods is the only resource that counts.
+// Package scheduler is a minimal replacement for kube-scheduler, which takes 75 CPU seconds to
+// compile. It binds each Pod to the eligible node with the fewest Pods. A node is eligible if it is
+// Ready and schedulable, has no NoSchedule or NoExecute taint, matches the Pod's nodeSelector and
+// is below its Pod limit. Other resources are ignored.
 package scheduler
 
 import (
@@ -25,7 +24,7 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Scheduler binds Pods to nodes. Make one with New, then call Run.
+// Scheduler binds Pods to nodes. Create one with New, then call Run.
 type Scheduler struct {
 	client kubernetes.Interface
 	pods   listers.PodLister
@@ -34,11 +33,11 @@ type Scheduler struct {
 	queue  workqueue.TypedRateLimitingInterface[types.NamespacedName]
 
 	mu     sync.Mutex
-	placed map[types.UID]string              // Pod → node, our own bindings at once
-	parked map[types.NamespacedName]struct{} // Pods that fit nowhere until a node changes
+	placed map[types.UID]string              // node name by Pod UID, including bindings not yet in the cache
+	parked map[types.NamespacedName]struct{} // Pods waiting for an eligible node
 }
 
-// New adds its handlers to the informers; the caller starts them.
+// New returns a Scheduler and registers its event handlers. The caller must start the informers.
 func New(client kubernetes.Interface, pods informers.PodInformer, nodes informers.NodeInformer) (*Scheduler, error) {
 	s := &Scheduler{
 		client: client,
@@ -73,7 +72,7 @@ func New(client kubernetes.Interface, pods informers.PodInformer, nodes informer
 	return s, nil
 }
 
-// Run binds until ctx ends.
+// Run schedules Pods until ctx is canceled.
 func (s *Scheduler) Run(ctx context.Context) {
 	defer s.queue.ShutDown()
 	if !cache.WaitForCacheSync(ctx.Done(), s.synced...) {
@@ -89,7 +88,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 			return
 		}
 		if err := s.schedule(ctx, key); err != nil && ctx.Err() == nil {
-			klog.InfoS("Pod not bound", "pod", key, "err", err)
+			klog.InfoS("Failed to bind Pod", "pod", key, "err", err)
 			s.queue.AddRateLimited(key)
 		} else {
 			s.queue.Forget(key)
@@ -116,7 +115,7 @@ func (s *Scheduler) podGone(p *v1.Pod) {
 	s.mu.Lock()
 	delete(s.placed, p.UID)
 	s.mu.Unlock()
-	s.unpark() // there may be room now
+	s.unpark() // The Pod's node may have capacity again.
 }
 
 func (s *Scheduler) unpark() {
@@ -172,13 +171,13 @@ func (s *Scheduler) schedule(ctx context.Context, key types.NamespacedName) erro
 	delete(s.placed, p.UID)
 	s.mu.Unlock()
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return nil // gone, or bound by somebody else; its event follows
+		return nil // The Pod was deleted or is already bound. The informer will report the change.
 	}
 	return err
 }
 
-// Pick returns the node for a Pod, or "" if none fits. load counts Pods by node.
-// Equals go by name, so that the outcome is the same each time.
+// Pick returns the node for a Pod, or "" if none is eligible. load is the number of Pods per node.
+// Ties are broken by name, so the result is deterministic.
 func Pick(p *v1.Pod, nodes []*v1.Node, load map[string]int) string {
 	fit := []*v1.Node{}
 	for _, n := range nodes {

@@ -31,7 +31,7 @@ func TestPick(t *testing.T) {
 		want     string
 	}{
 		"none":               {want: ""},
-		"equals go by name":  {nodes: []*v1.Node{b, a}, want: "a"},
+		"tie broken by name": {nodes: []*v1.Node{b, a}, want: "a"},
 		"fewest pods":        {nodes: []*v1.Node{a, b}, load: map[string]int{"a": 2, "b": 1}, want: "b"},
 		"full":               {nodes: []*v1.Node{a}, load: map[string]int{"a": 3}, want: ""},
 		"selector":           {nodes: []*v1.Node{a, b}, selector: map[string]string{"name": "b"}, want: "b"},

@@ -20,23 +20,24 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// joinTimeout is how long the nodes of a cluster may take to join it.
+// joinTimeout limits the wait for nodes, ServiceAccounts and components to become ready.
 const joinTimeout = 3 * time.Minute
 
-// person is the field owner of what a person would apply.
+// fieldManager is the server-side apply field manager for objects that a user would apply.
 const person = "kubectl"
 
-// Cluster is a control plane, whose parts are kept running, and a client with all rights.
+// Cluster is a control plane with supervised processes and an administrator client.
 type Cluster struct {
 	*testkit.ControlPlane
 	API client.WithWatch
-	// parts are its processes, apiServer is one of them.
+	// components holds all supervised processes, including apiServer.
 	parts     []*Program
 	apiServer *Program
-	nodes     *testkit.Process // nil: it has none
+	nodes     *testkit.Process // nil if the cluster has no nodes
 }
 
-// keep restarts its parts where they die, and tells of it.
+// supervise restarts the cluster's processes when they exit unexpectedly, and calls onCrash each
+// time.
 func (c *Cluster) keep(died func(*Program, error)) {
 	for _, process := range c.Processes() {
 		p := keepProcess(process, died)
@@ -47,7 +48,7 @@ func (c *Cluster) keep(died func(*Program, error)) {
 	}
 }
 
-// StopAPIServer kills the API server; until StartAPIServer it stays down.
+// StopAPIServer kills the API server. It stays down until StartAPIServer is called.
 func (c *Cluster) StopAPIServer(ctx context.Context) error {
 	if c.apiServer != nil {
 		c.apiServer.letGo()
@@ -55,7 +56,7 @@ func (c *Cluster) StopAPIServer(ctx context.Context) error {
 	return c.ControlPlane.StopAPIServer(ctx)
 }
 
-// StartAPIServer starts it again and waits until it is ready.
+// StartAPIServer starts the stopped API server and waits until it is ready.
 func (c *Cluster) StartAPIServer(ctx context.Context) error {
 	if err := c.ControlPlane.StartAPIServer(ctx); err != nil {
 		return err
@@ -66,18 +67,18 @@ func (c *Cluster) StartAPIServer(ctx context.Context) error {
 	return nil
 }
 
-// Restore starts it anew from a copy that it saved; see testkit.ControlPlane.
+// Restore restarts the cluster from a snapshot. See testkit.ControlPlane.Restore.
 func (c *Cluster) Restore(ctx context.Context, from testkit.Copy, bump int) error {
 	return c.anew(func() error { return c.ControlPlane.Restore(ctx, from, bump) })
 }
 
-// Empty starts it anew without any object: another cluster at the same address.
+// Wipe restarts the cluster with an empty etcd, which simulates a new cluster at the same address.
 func (c *Cluster) Empty(ctx context.Context) error {
 	return c.anew(func() error { return c.ControlPlane.Empty(ctx) })
 }
 
-// Lose ends it for good, its nodes included, and starts another cluster at the same address, whose nodes have the same names and
-// addresses, and which has no object else. It returns once they have joined.
+// Recreate is like Wipe, but also restarts the nodes with the same names and addresses. It returns
+// when they are Ready.
 func (c *Cluster) Lose(ctx context.Context) error {
 	return c.anew(func() error {
 		if err := c.nodes.Kill(); err != nil {
@@ -110,10 +111,10 @@ func (c *Cluster) isReady(ctx context.Context, node string) error {
 			return nil
 		}
 	}
-	return errors.New("it is not Ready")
+	return errors.New("node is not Ready")
 }
 
-// anew lets its parts end while do stops and starts them.
+// withoutSupervision suspends automatic restarts while do stops and starts the cluster's processes.
 func (c *Cluster) anew(do func() error) error {
 	for _, p := range c.parts {
 		p.letGo()
@@ -127,7 +128,7 @@ func (c *Cluster) anew(do func() error) error {
 	return nil
 }
 
-// Stop kills everything.
+// Stop kills all of the cluster's processes.
 func (c *Cluster) Stop(ctx context.Context) error {
 	for _, p := range c.parts {
 		p.letGo()
@@ -146,12 +147,12 @@ func startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
 		c.API, err = client.NewWithWatch(plane.RESTConfig(), client.Options{Scheme: scheme})
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("making a client of %s: %w", o.Name, err), plane.Stop(ctx))
+		return nil, errors.Join(fmt.Errorf("creating a client for cluster %s: %w", o.Name, err), plane.Stop(ctx))
 	}
 	return c, nil
 }
 
-// Example reads the objects of an example, with its addresses moved into this network.
+// Example reads an example manifest and rewrites its addresses to lie in this network.
 func (w *Network) Example(name string) ([]*unstructured.Unstructured, error) {
 	text, err := fs.ReadFile(examples.Manifests, name)
 	if err != nil {
@@ -171,7 +172,8 @@ func (w *Network) Example(name string) ([]*unstructured.Unstructured, error) {
 	return objects, nil
 }
 
-// addIPv6 gives a pool of more than one address, and a Tenant, what their namesakes have in IPv6.
+// addIPv6 adds the IPv6 ranges to the "public" AddressPool and to Tenants. It ignores other
+// objects.
 func addIPv6(o *unstructured.Unstructured) error {
 	field, more := "", ""
 	switch {
@@ -205,7 +207,7 @@ func parseManifest(text []byte) ([]*unstructured.Unstructured, error) {
 	}
 }
 
-// Apply applies objects as a person would, by server-side apply.
+// Apply applies objects like kubectl apply --server-side --force-conflicts.
 func (c *Cluster) Apply(ctx context.Context, objects ...*unstructured.Unstructured) error {
 	for _, u := range objects {
 		if err := c.API.Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(person), client.ForceOwnership); err != nil {

@@ -1,11 +1,8 @@
-// Package fleet starts a whole fleet on this machine, of real processes: a hub and
-// tenant clusters with hollow nodes, the manager, an agent a tenant, and two proxies.
-// The demo, the benchmark and the end-to-end tests use it.
+// Package fleet runs a complete Fairlead installation as local processes: a hub, tenant clusters
+// with simulated nodes, the manager, one agent per tenant, and two proxies. The demo, the
+// benchmarks and the end-to-end tests use it.
 //
-//	Options ─▶ control planes ─▶ kinds, roles ─▶ manager ─▶ examples/hub.yaml ─▶ agents, proxies ─▶ Fleet
-//
-// The programs are subcommands of the fairlead binary. Each runs under a
-// ServiceAccount with the roles of config/rbac and no more. Each proxy reaches the
-// hub by a Relay, which can be cut. A program that dies
-// without being told to is restarted, as systemd would do, and Options.Say says so.
+// Each Fairlead component runs as a ServiceAccount with only the roles in config/rbac. Each proxy
+// connects to the hub through a Relay, which can simulate a network partition. A process that exits
+// unexpectedly is restarted, and the exit is logged with Options.Logf.
 package fleet

@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Dump writes the objects that tell how things stand to Dir, a file a cluster, for
-// whoever wants to know why something failed.
+// Dump writes the objects that are useful for debugging a failure to Dir, in one YAML file per
+// cluster.
 func (f *Fleet) Dump(ctx context.Context) error {
 	errs := []error{dump(ctx, f.Hub, filepath.Join(f.Dir, "hub.yaml"),
 		&v1alpha1.ProxyList{}, &v1alpha1.ProxyReportList{}, &clusterv1.LoadBalancerList{}, &v1alpha1.AddressList{},

@@ -25,48 +25,52 @@ import (
 const (
 	nodeCount  = 3
 	proxyCount = 2
-	// ProxyPool is the pool of both proxies, which the example classes name.
+	// ProxyPool is the proxy pool that both proxies join and the example LoadBalancerClasses refer
+	// to.
 	ProxyPool = "edge"
 )
 
 var tenantNames = []string{"prod-eu", "prod-us"}
 
-// Options of a fleet.
+// Options configures a Fleet.
 type Options struct {
-	// Self is the path of the fairlead binary whose subcommands are started.
+	// Binary is the path of the fairlead binary.
 	Self string
-	// KubeBinary is the path of the kube binary; "" looks where testkit does.
+	// KubeBinary is the path of the kube binary. See testkit.KubeBinary for the default.
 	KubeBinary string
-	// Dir for data, logs and kubeconfigs; it must be empty or absent, and stays.
-	// "" makes a temporary one.
+	// Dir is the directory for data, logs and kubeconfigs. It must be empty or not exist, and is
+	// never removed. It defaults to a temporary directory.
 	Dir string
-	// Dataplane of the proxies. Default: builtin.
+	// Dataplane is the proxies' data plane. It defaults to "builtin".
 	Dataplane string
-	// Namespaces puts the nodes, each proxy and the clients of each into network namespaces of their own, joined by links,
-	// with IPv4 and IPv6. It needs root. Else all is on loopback.
+	// Namespaces runs the nodes, each proxy and each proxy's clients in separate dual-stack network
+	// namespaces, which requires root. By default, everything uses loopback addresses.
 	Namespaces bool
-	// HostAddresses gives each proxy one address of its host's own, for pools of proxyHosts: see Proxy.HostWay.
+	// HostAddresses starts each proxy with --address, for AddressPools that use proxyHosts. See
+	// Proxy.HostRoute.
 	HostAddresses bool
-	// Tenants is the number of tenant clusters, at most two: those of examples/hub.yaml.
+	// Tenants is the number of tenant clusters. The maximum is two.
 	Tenants int
-	// Fairness has the hub's API server share itself out among its users, by config/rbac/hub/fairness.yaml.
+	// Fairness enables API Priority and Fairness on the hub.
 	Fairness bool
-	// Seats is how many requests the hub's API server answers at once, where it shares itself out; 0: its default, 600.
+	// Seats is the hub API server's total concurrency limit. Zero selects the Kubernetes default of
+	// 600.
 	Seats int
-	// Audit has each API server write an audit log.
+	// Audit enables the audit log of each API server.
 	Audit bool
-	// Profiles has each program serve its profiles at Program.Debug.
+	// Profiles makes each component serve pprof at Component.Debug.
 	Profiles bool
-	// Say is told of the progress, and of programs that died; it may be called from any goroutine.
+	// Logf logs progress and crashes. It must be safe for concurrent use.
 	Say func(format string, args ...any)
-	// Died, if set, is told likewise of each end of a program that nobody asked for.
+	// OnCrash, if set, is called when a process exits unexpectedly. It must be safe for concurrent
+	// use.
 	Died func(what string)
 }
 
-// Fleet is a hub, tenant clusters, and our programs between them.
+// Fleet is a running hub with its tenant clusters and Fairlead components.
 type Fleet struct {
 	options Options
-	// Dir holds NAME.log of each program, and a folder of each cluster.
+	// Dir contains a NAME.log file for each component and a directory for each cluster.
 	Dir     string
 	Network *Network
 	Hub     *Cluster
@@ -83,28 +87,30 @@ type Tenant struct {
 	*Cluster
 	Agent *Program
 	Pods  *PodTracker
-	relay *Relay // from its nodes, where they are elsewhere, to its API server
-	own   string // the kubeconfig of its agent in its own cluster
+	relay *Relay // connects the nodes' network namespace, if any, to the API server
+	own   string // path of the agent's kubeconfig for the tenant cluster
 }
 
 // Proxy is one proxy process.
 type Proxy struct {
 	*Program
-	// Metrics is where it serves its metrics.
+	// Metrics is the address of the proxy's metrics endpoint.
 	Metrics netip.AddrPort
-	// own is its host's own address, if it was told one.
+	// hostAddress is the value of the proxy's --address flag, if set.
 	own   netip.Addr
 	at    func(netip.Addr) netip.Addr
-	relay *Relay       // its way to the hub
-	host  testkit.Host // where it runs; nil: here
-	dial  traffic.Dial // from where clients ask it; nil: from here
-	// ownSockets says that its data plane is its process, which must hand over.
+	relay *Relay       // connects the proxy to the hub
+	host  testkit.Host // the proxy's network namespace, or nil for the host network
+	dial  traffic.Dial // dials from the clients' network namespace; nil for the host network
+	// ownsSockets is true if the proxy process carries the connections itself and so needs a hot
+	// restart to keep them.
 	ownSockets bool
-	// elders have handed over, and run until their last connection has ended.
+	// oldProcesses were replaced by hot restarts. Each runs until its last connection closes.
 	elders []*testkit.Process
 }
 
-// HandOver starts a binary beside the running process, which hands over to it and ends with its last connection.
+// HotRestart starts a new proxy process from binary. The old process passes its listeners to the
+// new one and exits when its last connection closes.
 func (p *Proxy) HandOver(binary string) error {
 	before, err := p.beside(binary)
 	if err == nil {
@@ -113,8 +119,9 @@ func (p *Proxy) HandOver(binary string) error {
 	return err
 }
 
-// Restart starts it anew, as docs/running-proxies.md says for its data plane, so that no client notices. It returns when the next
-// process runs, which need not have taken over yet.
+// Restart restarts the proxy without disrupting clients, using a hot restart if the data plane
+// needs one. It returns once the new process has started, possibly before that process serves
+// traffic.
 func (p *Proxy) Restart(ctx context.Context) error {
 	if p.ownSockets {
 		return p.HandOver(p.Process.Command().Path)
@@ -122,29 +129,30 @@ func (p *Proxy) Restart(ctx context.Context) error {
 	return p.Program.Restart(ctx)
 }
 
-// CutOff lets no packet pass between it and the hub, and tells neither, until Reconnect.
+// Partition silently blocks all traffic between the proxy and the hub until Reconnect is called.
 func (p *Proxy) CutOff() { p.relay.Cut() }
 
-// Reconnect lets it reach the hub again.
+// Reconnect restores the proxy's connectivity to the hub.
 func (p *Proxy) Reconnect() { p.relay.Mend() }
 
-// Elders are the processes that have handed over.
+// OldProcesses returns the processes that hot restarts have replaced.
 func (p *Proxy) Elders() []*testkit.Process { return p.elders }
 
-// At returns where this proxy serves a granted address.
+// BindAddress returns the address at which this proxy serves an allocated address.
 func (p *Proxy) At(a netip.Addr) netip.Addr { return p.at(a) }
 
-// Way is how clients reach a granted address through this proxy.
+// Route returns the clients' route to an allocated address through this proxy.
 func (p *Proxy) Way(a netip.Addr, port uint16) traffic.Way {
 	return traffic.Way{Name: p.Name, Address: netip.AddrPortFrom(p.At(a), port), Dial: p.dial}
 }
 
-// HostWay is how clients reach a port of its host's own address, where the fleet has HostAddresses.
+// HostRoute returns the clients' route to a port on the proxy's host address. It requires
+// Options.HostAddresses.
 func (p *Proxy) HostWay(port uint16) traffic.Way {
 	return traffic.Way{Name: p.Name, Address: netip.AddrPortFrom(p.own, port), Dial: p.dial}
 }
 
-// ToNode is how this proxy reaches a node.
+// NodeRoute returns the route from this proxy's host to a port on a node.
 func (p *Proxy) ToNode(node testkit.NodeSpec, port uint16) traffic.Way {
 	w := traffic.Way{Name: node.Name, Address: netip.AddrPortFrom(node.Address, port)}
 	if p.host != nil {
@@ -155,7 +163,8 @@ func (p *Proxy) ToNode(node testkit.NodeSpec, port uint16) traffic.Way {
 	return w
 }
 
-// ClientsNamespace is a path that opens the network namespace of this proxy's clients; empty: they are on this host.
+// ClientsNamespace returns the path of the network namespace of a proxy's clients, or "" if they
+// use the host network.
 func (f *Fleet) ClientsNamespace(p *Proxy) string {
 	if f.Network.world == nil {
 		return ""
@@ -163,10 +172,10 @@ func (f *Fleet) ClientsNamespace(p *Proxy) string {
 	return f.Network.world.clientsPath(slices.Index(f.Proxies, p) + 1)
 }
 
-// Start starts a fleet with the example pools, classes and tenants. The caller calls
-// Stop in any case, also after an error.
+// Start starts a fleet with the example AddressPools, LoadBalancerClasses and Tenants. The caller
+// must call Stop even if Start returns an error.
 func Start(ctx context.Context, o Options) (*Fleet, error) {
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 	f := &Fleet{options: o}
 	for _, step := range []struct {
 		doing string
@@ -269,7 +278,8 @@ func (f *Fleet) applyHub(ctx context.Context) error {
 	return f.ApplyExample(ctx, f.Hub, "hub.yaml")
 }
 
-// awaitReady waits until the agents have told the hub of their nodes, and the proxies have applied what there is.
+// waitReady waits until the agents have published their nodes to the hub and the proxies are
+// serving.
 func (f *Fleet) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -283,7 +293,7 @@ func (f *Fleet) awaitReady(ctx context.Context) error {
 				known += len(g.Spec.Targets)
 			}
 			if known != nodeCount {
-				return fmt.Errorf("%d are known", known)
+				return fmt.Errorf("got %d targets, want %d", known, nodeCount)
 			}
 			return nil
 		})
@@ -298,7 +308,7 @@ func (f *Fleet) awaitReady(ctx context.Context) error {
 				return err
 			}
 			if o.Status.Phase != v1alpha1.ProxyServing {
-				return fmt.Errorf("its phase is %q", o.Status.Phase)
+				return fmt.Errorf("proxy is in phase %q", o.Status.Phase)
 			}
 			return nil
 		})
@@ -309,9 +319,9 @@ func (f *Fleet) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-// died notes and says that a program ended unasked.
+// recordCrash records and logs the unexpected exit of a process.
 func (f *Fleet) died(p *Program, err error) {
-	what := fmt.Sprintf("%s died: %s", p.Name, lastLine(p.Process.LogTail(), err))
+	what := fmt.Sprintf("%s exited unexpectedly: %s", p.Name, lastLine(p.Process.LogTail(), err))
 	f.mu.Lock()
 	f.deaths = append(f.deaths, what)
 	f.mu.Unlock()
@@ -321,7 +331,7 @@ func (f *Fleet) died(p *Program, err error) {
 	}
 }
 
-// lastLine is what a program said last, or else how it ended.
+// lastLine returns the last line of log, or the text of err if log is empty.
 func lastLine(log string, err error) string {
 	if log = strings.TrimSpace(log); log != "" {
 		return log[strings.LastIndexByte(log, '\n')+1:]
@@ -329,7 +339,7 @@ func lastLine(log string, err error) string {
 	return fmt.Sprint(err)
 }
 
-// TakeDeaths returns what died since the last call.
+// TakeCrashes returns a description of each unexpected process exit since the previous call.
 func (f *Fleet) TakeDeaths() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -338,7 +348,7 @@ func (f *Fleet) TakeDeaths() []string {
 	return d
 }
 
-// Stop kills everything. What is in Dir stays; Remove removes it.
+// Stop kills all processes and releases the network. It keeps Dir; see Remove.
 func (f *Fleet) Stop() error {
 	var errs []error
 	programs, relays := []*Program{f.Manager}, []*Relay{}
@@ -383,7 +393,7 @@ func (f *Fleet) Stop() error {
 	return errors.Join(errs...)
 }
 
-// Remove removes the temporary directory that Start made.
+// Remove deletes Dir if it is a temporary directory created by Start.
 func (f *Fleet) Remove() error {
 	if f.Dir == "" || f.options.Dir != "" {
 		return nil

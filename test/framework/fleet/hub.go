@@ -13,18 +13,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Ledger returns the Address of that address.
+// GetAddress returns the hub's Address object for an IP address.
 func (f *Fleet) Ledger(ctx context.Context, a netip.Addr) (*v1alpha1.Address, error) {
 	o := &v1alpha1.Address{}
 	return o, f.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, o)
 }
 
-// IsGranted is an error unless the ledger has an address for this tenant, and no other.
+// CheckAllocated returns an error unless the address is allocated to this tenant only.
 func (f *Fleet) IsGranted(ctx context.Context, t *Tenant, a netip.Addr) error {
 	return f.isHeld(ctx, t, a, v1alpha1.AddressGranted)
 }
 
-// IsReleasing is an error unless the ledger keeps an address for its last holder, which is this tenant.
+// CheckReleasing returns an error unless the address is in phase Releasing with this tenant as its
+// only holder.
 func (f *Fleet) IsReleasing(ctx context.Context, t *Tenant, a netip.Addr) error {
 	return f.isHeld(ctx, t, a, v1alpha1.AddressReleasing)
 }
@@ -35,18 +36,18 @@ func (f *Fleet) isHeld(ctx context.Context, t *Tenant, a netip.Addr, phase v1alp
 		return err
 	}
 	if o.Spec.Phase != phase || len(o.Spec.Holders) != 1 || o.Spec.Holders[0].Namespace != t.Name() {
-		return fmt.Errorf("the ledger has %s %s for %v", a, o.Spec.Phase, o.Spec.Holders)
+		return fmt.Errorf("address %s is %s with holders %v, want %s with one holder in namespace %s", a, o.Spec.Phase, o.Spec.Holders, phase, t.Name())
 	}
 	return nil
 }
 
-// NodesGroup is the TargetGroup of a tenant's nodes.
+// NodesGroup returns the TargetGroup that contains a tenant's nodes.
 func (f *Fleet) NodesGroup(ctx context.Context, t *Tenant) (*v1alpha1.TargetGroup, error) {
 	g := &v1alpha1.TargetGroup{}
 	return g, f.Hub.API.Get(ctx, client.ObjectKey{Namespace: t.Name(), Name: "nodes-0"}, g)
 }
 
-// LoadBalancerOf is what the hub has of a tenant's Service of the namespace default.
+// LoadBalancerFor returns the hub's LoadBalancer for a Service in the tenant's default namespace.
 func (f *Fleet) LoadBalancerOf(ctx context.Context, t *Tenant, service string) (*clusterv1.LoadBalancer, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := f.Hub.API.List(ctx, list, client.InNamespace(t.Name())); err != nil {
@@ -57,10 +58,11 @@ func (f *Fleet) LoadBalancerOf(ctx context.Context, t *Tenant, service string) (
 			return &list.Items[i], nil
 		}
 	}
-	return nil, fmt.Errorf("the hub has no LoadBalancer of %s's Service %s", t.Name(), service)
+	return nil, fmt.Errorf("tenant %s has no LoadBalancer for Service %s", t.Name(), service)
 }
 
-// Member is what the hub says of a tenant's node; an empty State: it is plainly active.
+// TargetStatus returns a node's entry in the status of its TargetGroup. An active target that has
+// no entry yields the zero value.
 func (f *Fleet) Member(ctx context.Context, t *Tenant, node string) (v1alpha1.MemberStatus, error) {
 	g, err := f.NodesGroup(ctx, t)
 	if err != nil {
@@ -74,21 +76,23 @@ func (f *Fleet) Member(ctx context.Context, t *Tenant, node string) (v1alpha1.Me
 	return v1alpha1.MemberStatus{}, nil
 }
 
-// IsMember is an error unless the hub says that of a tenant's node, with that message.
+// CheckTarget returns an error unless a node's target status has the given state and message.
 func (f *Fleet) IsMember(ctx context.Context, t *Tenant, node, state, message string) error {
 	m, err := f.Member(ctx, t, node)
 	if err == nil && (m.State != state || m.Message != message) {
-		err = fmt.Errorf("it is %q: %s", m.State, m.Message)
+		err = fmt.Errorf("target %s is %q (%s), want %q (%s)", node, m.State, m.Message, state, message)
 	}
 	return err
 }
 
-// WaitsFor is the message of a member that leaves and waits for one proxy.
+// WaitingMessage returns the status message of a target whose removal the given proxy has not yet
+// applied.
 func WaitsFor(proxy string) string {
 	return "Waiting for proxies: " + proxy + " has not applied it yet."
 }
 
-// IsBlocked is an error unless a pool says that this proxy alone, which is silent, holds up the release of its addresses.
+// CheckReleaseBlocked returns an error unless an AddressPool reports that it cannot release
+// addresses because this proxy, and no other, is unreachable.
 func (f *Fleet) IsBlocked(ctx context.Context, pool, proxy string) error {
 	o := &v1alpha1.AddressPool{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: pool}, o); err != nil {
@@ -97,12 +101,12 @@ func (f *Fleet) IsBlocked(ctx context.Context, pool, proxy string) error {
 	c := meta.FindStatusCondition(o.Status.Conditions, clusterv1.ConditionDegraded)
 	want := fmt.Sprintf("Addresses can't be released because proxies are silent: %s. Bring each back, set spec.fenced on it if it can't serve any more, or delete its Proxy.", proxy)
 	if c == nil || c.Reason != clusterv1.ReasonReleaseBlocked || c.Message != want {
-		return fmt.Errorf("its condition is %v", c)
+		return fmt.Errorf("got Degraded condition %v, want reason ReleaseBlocked and message %q", c, want)
 	}
 	return nil
 }
 
-// Epoch is the highest that any proxy has adopted.
+// Epoch returns the highest status.epoch of all Proxies.
 func (f *Fleet) Epoch(ctx context.Context) (int64, error) {
 	list, epoch := &v1alpha1.ProxyList{}, int64(0)
 	err := f.Hub.API.List(ctx, list)
@@ -112,15 +116,16 @@ func (f *Fleet) Epoch(ctx context.Context) (int64, error) {
 	return epoch, err
 }
 
-// AwaitFollowed waits until each proxy has said that the hub changed, for that reason, and then that it follows it, in an epoch
-// after that one. Something must hold all the while: its error ends the wait.
+// WaitForResync waits until every proxy has reported HubChanged with the given reason and has then
+// resynchronized in a later epoch than the given one. It calls invariant on every poll and fails if
+// that returns an error.
 func (f *Fleet) AwaitFollowed(ctx context.Context, epoch int64, reason string, meanwhile func(context.Context) error) error {
 	frozen := map[string]bool{}
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
 		if err := meanwhile(ctx); err != nil {
-			return fmt.Errorf("while the proxies look at the hub: %w", err)
+			return fmt.Errorf("invariant violated while the proxies were resynchronizing: %w", err)
 		}
 		waits := ""
 		for _, p := range f.Proxies {
@@ -133,13 +138,14 @@ func (f *Fleet) AwaitFollowed(ctx context.Context, epoch int64, reason string, m
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the proxies don't follow the hub: %s: %w", waits, context.Cause(ctx))
+			return fmt.Errorf("waiting for the proxies to resynchronize with the hub: %s: %w", waits, context.Cause(ctx))
 		case <-ticker.C:
 		}
 	}
 }
 
-// follows returns why a proxy doesn't follow a hub that changed, or "". It notes which have been frozen.
+// resyncBlocker returns the reason why a proxy has not resynchronized yet, or "" if it has. It adds
+// the proxy to frozen once it reports HubChanged.
 func (f *Fleet) follows(ctx context.Context, p *Proxy, epoch int64, reason string, frozen map[string]bool) string {
 	o := &v1alpha1.Proxy{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o); err != nil {
@@ -151,9 +157,9 @@ func (f *Fleet) follows(ctx context.Context, p *Proxy, epoch int64, reason strin
 		frozen[p.Name] = true
 		return fmt.Sprintf("%s is frozen: %s", p.Name, c.Message)
 	case !frozen[p.Name]:
-		return fmt.Sprintf("%s has not said that the hub changed: %v", p.Name, c)
+		return fmt.Sprintf("%s has not reported the hub change; its HubChanged condition is %v", p.Name, c)
 	case o.Status.Epoch <= epoch:
-		return fmt.Sprintf("%s is in epoch %d", p.Name, o.Status.Epoch)
+		return fmt.Sprintf("%s is still in epoch %d", p.Name, o.Status.Epoch)
 	}
 	return ""
 }

@@ -9,13 +9,14 @@ import (
 	"fairlead.dev/fairlead/config/rbac"
 )
 
-// Accounts of config/rbac in the system namespace: the first of the hub, the other of a tenant cluster.
+// These ServiceAccounts are defined in config/rbac. The manager's is in the hub, and the agent's is
+// in each tenant cluster.
 const (
 	managerAccount = "fairlead-manager"
 	agentAccount   = "fairlead-agent"
 )
 
-// install installs the kinds, and the roles and identities under which everything runs.
+// install installs the CRDs in the hub and the RBAC objects in all clusters.
 func (f *Fleet) install(ctx context.Context) error {
 	errs := make([]error, len(f.Tenants))
 	var all sync.WaitGroup
@@ -34,8 +35,8 @@ func (f *Fleet) installHub(ctx context.Context) error {
 	return rbac.InstallHub(ctx, f.Hub.RESTConfig())
 }
 
-// Reinstall makes of an empty hub what the first one was: kinds, roles, identities, pools, classes, tenants. Each program gets a token of its
-// identity there, and is restarted with it. What the tenants and proxies had is left to the product.
+// Reinstall sets up a wiped hub as Start did, and restarts every component with a new token. It
+// does not restore LoadBalancers or Addresses; Fairlead must recover those itself.
 func (f *Fleet) Reinstall(ctx context.Context) error {
 	if err := f.installHub(ctx); err != nil {
 		return err

@@ -19,7 +19,7 @@ type sample struct {
 
 var label = regexp.MustCompile(`([a-zA-Z_][a-zA-Z0-9_]*)="((?:[^"\\]|\\.)*)"`)
 
-// client reaches what this proxy serves on its own host's loopback.
+// client returns an HTTP client that dials from the proxy's network namespace.
 func (p *Proxy) client() *http.Client {
 	if p.host == nil {
 		return http.DefaultClient
@@ -30,7 +30,7 @@ func (p *Proxy) client() *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 }
 
-// metric reads the samples of one metric from a program.
+// metric scrapes the proxy and returns the samples of one metric.
 func (p *Proxy) metric(ctx context.Context, name string) ([]sample, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Metrics.String()+"/metrics", nil)
 	if err != nil {
@@ -65,7 +65,8 @@ func (p *Proxy) metric(ctx context.Context, name string) ([]sample, error) {
 	}
 }
 
-// Connects is how many connections this proxy has tried to a target of a tenant, health checks left out.
+// ConnectAttempts returns how often the proxy has tried to connect to a tenant's target, excluding
+// health checks.
 func (p *Proxy) Connects(ctx context.Context, tenant, target string) (float64, error) {
 	samples, err := p.metric(ctx, "fairlead_proxy_connects_total")
 	if err != nil {

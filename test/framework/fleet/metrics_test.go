@@ -25,7 +25,7 @@ fairlead_proxy_connects_total_other{result="ok",target="node-1",tenant="prod-eu"
 	for target, want := range map[string]float64{"node-1": 9, "node-2": 1e6, "node-3": 0} {
 		got, err := p.Connects(t.Context(), "prod-eu", target)
 		if err != nil || got != want {
-			t.Errorf("%s: %g, %v, want %g", target, got, err, want)
+			t.Errorf("%s: got %g, %v, want %g", target, got, err, want)
 		}
 	}
 }

@@ -7,28 +7,28 @@ import (
 	"strings"
 )
 
-// Network is the addresses of one demo: on loopback, or in network namespaces of its own.
+// Network is the address plan of a fleet.
 //
-// On loopback, several demos can run on one machine: each has a number of its own, 0 for the first.
+// On loopback, each fleet has a number n, starting at 0, so that several can share a machine:
 //
-//	127.20.T.N     node N of tenant T (127.(20+number).T.N)
-//	127.80.n.0/24  what clients ask for; edge-1 binds it as it is
-//	127.81.n.0/24  the same, as edge-2 binds it
-//	127.20.255.P   proxy P's host
-//	127.192.0.0/17, 127.192.128.0/17, 127.194.0.0/17 … likewise, for those who need many; edge-2 binds them in 127.193 …
+//	127.(20+n).T.N    node N of tenant T
+//	127.(20+n).255.P  host of proxy P
+//	127.80.n.0/24     load balancer addresses, bound by proxy edge-1
+//	127.81.n.0/24     the same addresses as bound by proxy edge-2
+//	127.192.0.0/17    the large range of fleet 0; see LargeRange
 //
-// In namespaces the same begins with 10 and there is IPv6 (see world):
+// In network namespaces, the fleet is dual-stack (see topology):
 //
-//	10.20.T.N, fd00:20:T::N   node N of tenant T
-//	10.80.0.0/24, fd00:80::   what clients ask for, of each proxy
-//	10.91.P.1                 proxy P's host
+//	10.20.T.N, fd00:20:T::N      node N of tenant T
+//	10.91.P.1                    host of proxy P
+//	10.80.0.0/24, fd00:80::/120  load balancer addresses, bound by both proxies
 type Network struct {
 	number int
 	claim  net.Listener
-	world  *world // nil: on loopback
+	world  *world // nil if the fleet uses loopback addresses
 }
 
-// IPv6 of demos in namespaces.
+// These are the IPv6 ranges of a fleet that runs in network namespaces.
 var (
 	served6 = netip.MustParsePrefix("fd00:80::/120")
 	nodes6  = netip.MustParsePrefix("fd00:20::/32")
@@ -39,8 +39,8 @@ const (
 	claimPort = 6442
 )
 
-// claimNetwork takes the first network that no other demo has. It is claimed by a
-// listening socket, which the kernel frees with this process.
+// claimNetwork reserves the first loopback network that no other fleet uses. The reservation is a
+// listening socket, so the kernel releases it when this process exits.
 func claimNetwork() (*Network, error) {
 	for n := range networks {
 		w := &Network{number: n}
@@ -50,7 +50,7 @@ func claimNetwork() (*Network, error) {
 			return w, nil
 		}
 	}
-	return nil, fmt.Errorf("no network is free: %d demos run on this machine", networks)
+	return nil, fmt.Errorf("all %d loopback networks are in use by other demos or tests", networks)
 }
 
 func (w *Network) release() {
@@ -61,7 +61,7 @@ func (w *Network) release() {
 	_ = w.claim.Close()
 }
 
-// first is the first byte of all addresses.
+// firstOctet returns the first byte of the network's IPv4 addresses.
 func (w *Network) first() byte {
 	if w.world != nil {
 		return 10
@@ -69,17 +69,17 @@ func (w *Network) first() byte {
 	return 127
 }
 
-// Served is what the examples' addresses lie in.
+// PoolRange returns the range that contains the example AddressPools.
 func (w *Network) Served() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.first(), 80, byte(w.number), 0}), 24)
 }
 
-// node is the address of node n of tenant t, both counted from 1.
+// node returns the address of node n of tenant t. Both numbers start at 1.
 func (w *Network) node(t, n int) netip.Addr {
 	return netip.AddrFrom4([4]byte{w.first(), byte(20 + w.number), byte(t), byte(n)})
 }
 
-// proxy is the address of a proxy's host, counted from 1, as clients reach it.
+// proxy returns the client-facing address of a proxy's host. Proxy numbers start at 1.
 func (w *Network) proxy(number int) netip.Addr {
 	if w.world != nil {
 		return netip.AddrFrom4([4]byte{w.first(), 91, byte(number), 1})
@@ -87,7 +87,7 @@ func (w *Network) proxy(number int) netip.Addr {
 	return netip.AddrFrom4([4]byte{w.first(), byte(20 + w.number), 255, byte(number)})
 }
 
-// node6 is its IPv6 address; the zero value: it has none.
+// node6 is like node for IPv6. It returns the zero value on loopback, where nodes have only IPv4.
 func (w *Network) node6(t, n int) netip.Addr {
 	if w.world == nil {
 		return netip.Addr{}
@@ -95,19 +95,21 @@ func (w *Network) node6(t, n int) netip.Addr {
 	return netip.AddrFrom16([16]byte{0xfd, 0, 0, 0x20, 0, byte(t), 15: byte(n)})
 }
 
-// Wide is a range of 32,768 addresses that no example uses; edge-2 binds it where the second byte is one more.
+// LargeRange returns 32,768 addresses that the examples do not use, for tests that need many load
+// balancers.
 func (w *Network) Wide() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.first(), byte(192 + w.number/2*2), byte(w.number % 2 * 128), 0}), 17)
 }
 
-// translate is the address under which edge-2 serves a granted address.
+// translate returns the address at which proxy edge-2 binds an allocated address. On loopback, the
+// two proxies cannot bind the same one.
 func (w *Network) translate(a netip.Addr) netip.Addr {
 	b := a.As4()
 	b[1]++
 	return netip.AddrFrom4(b)
 }
 
-// bindAs are edge-2's flags for that.
+// bindAs returns the --bind-as flags that make edge-2 map addresses as translate does.
 func (w *Network) bindAs() []string {
 	flags := []string{}
 	for _, p := range []netip.Prefix{w.Served(), w.Wide()} {
@@ -116,7 +118,7 @@ func (w *Network) bindAs() []string {
 	return flags
 }
 
-// manifest is an example with its addresses moved into this network.
+// rewriteAddresses replaces the addresses in an example manifest with those of this network.
 func (w *Network) manifest(text string) string {
 	return strings.NewReplacer(
 		"192.0.2.", fmt.Sprintf("%d.80.%d.", w.first(), w.number),

@@ -37,7 +37,7 @@ func TestTwoDemosClaimTwoNetworks(t *testing.T) {
 	}
 	defer b.release()
 	if a.number == b.number {
-		t.Errorf("both have network %d", a.number)
+		t.Errorf("network %d was claimed twice", a.number)
 	}
 }
 
@@ -62,6 +62,6 @@ func TestExampleIsMovedIntoItsNetwork(t *testing.T) {
 		}
 	}
 	if a := w.node(2, 1); !netip.MustParsePrefix("127.23.2.0/24").Contains(a) {
-		t.Errorf("node %s is not among the targets of its tenant", a)
+		t.Errorf("node address %s is outside its Tenant's targetCIDRs", a)
 	}
 }

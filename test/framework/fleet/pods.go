@@ -15,14 +15,14 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// endsWithin is how long after the first word that a Pod ends an answer of it is still
-// right: it listens on for a second, so that the word reaches every node first.
+// terminationGrace is how long after its deletion a Pod may still serve new requests. It allows for
+// the endpoint removal to reach every node.
 const endsWithin = 2 * time.Second
 
-// PodTracker knows which Pods there were, and when.
+// PodTracker records a cluster's Pods and when each began terminating.
 type PodTracker struct {
 	cluster string
-	stop    context.CancelFunc // of the present watch
+	stop    context.CancelFunc // stops the current watch
 
 	mu   sync.Mutex
 	pods map[string]trackedPod // by namespace/name
@@ -30,16 +30,16 @@ type PodTracker struct {
 
 type trackedPod struct {
 	labels map[string]string
-	ends   time.Time // when it was first seen to end; zero: it runs
+	ends   time.Time // when the Pod was first seen terminating; zero if it is running
 }
 
-// trackPods watches the Pods of a cluster until it is stopped.
+// trackPods returns a PodTracker that watches a cluster until its stop function is called.
 func trackPods(ctx context.Context, c *Cluster) (*PodTracker, error) {
 	t := &PodTracker{cluster: c.Name(), stop: func() {}, pods: map[string]trackedPod{}}
 	return t, t.watch(ctx, c)
 }
 
-// anew watches the Pods of a cluster that has taken the place of the one before: all that were there have ended.
+// restart marks all known Pods as terminated and starts watching a recreated cluster.
 func (t *PodTracker) anew(ctx context.Context, c *Cluster) error {
 	t.stop()
 	t.mu.Lock()
@@ -56,7 +56,7 @@ func (t *PodTracker) anew(ctx context.Context, c *Cluster) error {
 func (t *PodTracker) watch(ctx context.Context, c *Cluster) error {
 	client, err := kubernetes.NewForConfig(c.RESTConfig())
 	if err != nil {
-		return fmt.Errorf("making a client of %s: %w", c.Name(), err)
+		return fmt.Errorf("creating a client for cluster %s: %w", c.Name(), err)
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	t.stop = stop
@@ -93,34 +93,37 @@ func (t *PodTracker) watch(ctx context.Context, c *Cluster) error {
 	return nil
 }
 
-// Allow returns a judge of answers: they must come from this cluster's Pods with that label app, and not from one that was told to end.
+// Allow returns a function for traffic.Service.Allow. It accepts responses only from this cluster's
+// Pods with the given app label, and rejects Pods that have been terminating for longer than
+// terminationGrace.
 func (t *PodTracker) Allow(app string) func(traffic.Identity, time.Time) string {
 	return t.AllowEnding(app, endsWithin)
 }
 
-// AllowEnding is Allow where a Pod that was told to end may answer for that long, because its node has no other and is not found out
-// before: of a Service with externalTrafficPolicy Local.
+// AllowTerminating is like Allow with a custom grace period. With externalTrafficPolicy Local, a
+// node's last Pod keeps receiving requests while it terminates, until the node fails its health
+// check.
 func (t *PodTracker) AllowEnding(app string, within time.Duration) func(traffic.Identity, time.Time) string {
 	return func(who traffic.Identity, begun time.Time) string {
 		if who.Cluster != t.cluster {
-			return fmt.Sprintf("Pod %s of tenant %s answered for %s", who.Pod, who.Cluster, t.cluster)
+			return fmt.Sprintf("got a response from Pod %s of tenant %s, want tenant %s", who.Pod, who.Cluster, t.cluster)
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		p, known := t.pods[who.Namespace+"/"+who.Pod]
 		switch {
 		case !known:
-			return fmt.Sprintf("Pod %s/%s answered, which %s does not have", who.Namespace, who.Pod, t.cluster)
+			return fmt.Sprintf("got a response from Pod %s/%s, which does not exist in %s", who.Namespace, who.Pod, t.cluster)
 		case p.labels["app"] != app:
-			return fmt.Sprintf("Pod %s/%s answered for app %s", who.Namespace, who.Pod, app)
+			return fmt.Sprintf("got a response from Pod %s/%s, which lacks the label app=%s", who.Namespace, who.Pod, app)
 		case !p.ends.IsZero() && begun.After(p.ends.Add(within)):
-			return fmt.Sprintf("Pod %s/%s answered %s after it was told to end", who.Namespace, who.Pod, begun.Sub(p.ends).Round(time.Millisecond))
+			return fmt.Sprintf("got a response from Pod %s/%s %s after it began terminating", who.Namespace, who.Pod, begun.Sub(p.ends).Round(time.Millisecond))
 		}
 		return ""
 	}
 }
 
-// Running returns the names of the Pods with that label app that run, in order.
+// Running returns the sorted names of the non-terminating Pods with the given app label.
 func (t *PodTracker) Running(app string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -19,20 +19,19 @@ func TestWhoMayAnswer(t *testing.T) {
 	}}).Allow("web")
 	for _, c := range []struct{ cluster, pod, want string }{
 		{"prod-eu", "web-1", ""},
-		{"prod-eu", "web-2", "after it was told to end"},
+		{"prod-eu", "web-2", "after it began terminating"},
 		{"prod-eu", "web-3", ""},
-		{"prod-eu", "web-4", "which prod-eu does not have"},
-		{"prod-eu", "shop-1", "for app web"},
+		{"prod-eu", "web-4", "which does not exist in prod-eu"},
+		{"prod-eu", "shop-1", "lacks the label app=web"},
 		{"prod-us", "web-1", "of tenant prod-us"},
 	} {
 		got := allow(traffic.Identity{Cluster: c.cluster, Namespace: "default", Pod: c.pod}, now)
 		if got == "" && c.want != "" || c.want == "" && got != "" || !strings.Contains(got, c.want) {
-			t.Errorf("%s of %s: %q, want %q", c.pod, c.cluster, got, c.want)
+			t.Errorf("Pod %s in %s: got %q, want %q", c.pod, c.cluster, got, c.want)
 		}
 	}
 }
 
-// Of a Service with policy Local a Pod that ends may answer for longer, and no longer than that.
 func TestWhoMayAnswerWhileItEnds(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -43,7 +42,7 @@ func TestWhoMayAnswerWhileItEnds(t *testing.T) {
 	if why := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-1"}, now); why != "" {
 		t.Error(why)
 	}
-	if why := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-2"}, now); !strings.Contains(why, "7s after it was told to end") {
-		t.Errorf("%q", why)
+	if why := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-2"}, now); !strings.Contains(why, "7s after it began terminating") {
+		t.Errorf("got %q, want a rejection because the grace period has expired", why)
 	}
 }

@@ -16,13 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Metrics and profiles are served on addresses of the hub's own subnet, so that two demos don't meet.
+// Components serve metrics and profiles in the hub's loopback subnet, so that concurrent fleets do
+// not conflict. The Host constants are the last byte of each address.
 const (
 	metricsPort = 9400
 	debugPort   = 9401
 	managerHost = 200
-	agentHost   = 210 // + the tenant's number
-	proxyHost   = 220 // + the proxy's number
+	agentHost   = 210 // plus the tenant's number
+	proxyHost   = 220 // plus the proxy's number
 	relayPort   = 6443
 )
 
@@ -32,7 +33,8 @@ func (f *Fleet) ownAddress(host int) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// start starts one of our own subcommands, with its metrics at that host of the hub's subnet.
+// start runs a fairlead subcommand. host is the last byte of its metrics address in the hub's
+// subnet.
 func (f *Fleet) start(name string, host int, c testkit.Command, args ...string) (*Program, error) {
 	address := f.ownAddress(host)
 	args = append(args, "--metrics-address="+netip.AddrPortFrom(address, metricsPort).String())
@@ -79,7 +81,7 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 	return f.startProxy(ctx, 2, f.Network.translate, f.Network.bindAs()...)
 }
 
-// startAgent waits for the identity that the manager makes for the tenant's agent, and starts it.
+// startAgent waits for the manager to create the agent's ServiceAccount, and then starts the agent.
 func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
 	if err := f.identify(ctx, agentIdentity(t), nil); err != nil {
 		return err
@@ -96,16 +98,13 @@ func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
 	return err
 }
 
-// Command is a subcommand as the hub's operator runs it, who has all rights there.
+// Command returns a fairlead command that uses the hub's administrator kubeconfig.
 func (f *Fleet) Command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, f.options.Self, append(args, "--kubeconfig="+f.Hub.Kubeconfig())...)
 }
 
-// startProxy starts a proxy that may bind no port below 1024.
-//
-// A plain user's process may not; root's may. So that the story is the same for
-// both, root starts proxies without CAP_NET_BIND_SERVICE: it is taken out of the bounding set
-// of the thread that forks, and execve gives nobody, root neither, what that set lacks.
+// startProxy starts a proxy that cannot bind ports below 1024. When running as root, it drops
+// CAP_NET_BIND_SERVICE so that the proxy behaves as it does for an unprivileged user.
 func (f *Fleet) startProxy(ctx context.Context, number int, at func(netip.Addr) netip.Addr, flags ...string) error {
 	name := proxyName(number)
 	c, dial := testkit.Command{}, traffic.Dial(nil)
@@ -145,7 +144,8 @@ func (f *Fleet) startProxy(ctx context.Context, number int, at func(netip.Addr) 
 	return nil
 }
 
-// relayToHub is the way of the proxy of that number to the hub: in a namespace at the hub's own address.
+// relayToHub starts the relay between a proxy and the hub. If the proxy has a network namespace,
+// the relay listens there on the API server's address.
 func (f *Fleet) relayToHub(number int) (*Relay, error) {
 	if w := f.Network.world; w != nil {
 		return w.relayToProxy(number, f.Hub.APIServerAddress())

@@ -10,31 +10,31 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// restartAfter is how long a program that died stays down, like RestartSec of systemd.
+// restartDelay is the delay before a crashed process is restarted, like systemd's RestartSec.
 const restartAfter = time.Second
 
-// stopTimeout is how long a program may take to end when it is asked to.
+// stopTimeout is how long Stop waits after SIGTERM before it kills the process.
 const stopTimeout = 5 * time.Second
 
-// Program is a process that is kept running until it is told to stop.
+// Component is a supervised process: it is restarted whenever it exits unexpectedly.
 type Program struct {
-	// Name of the program, also of its log: NAME.log.
+	// Name identifies the component. Its log file is NAME.log.
 	Name    string
 	Process *testkit.Process
-	// Debug is where it serves its profiles, if it does.
+	// Debug is the component's pprof address if Options.Profiles is set.
 	Debug netip.AddrPort
-	// died is told of each end that nobody asked for.
+	// onCrash is called after each unexpected exit.
 	died func(p *Program, err error)
 
 	mu sync.Mutex
-	// watcher keeps the present run; nil: nobody asked for one.
+	// watcher is nil while the process is not supervised.
 	watcher *watcher
 }
 
-// watcher keeps one start of a program running until it is told to let go.
+// watcher identifies a goroutine that restarts the process. Closing released stops the goroutine.
 type watcher struct{ released chan struct{} }
 
-// startProgram starts a command and keeps it running.
+// startComponent starts and supervises a command.
 func startProgram(c testkit.Command, died func(*Program, error)) (*Program, error) {
 	process, err := testkit.StartProcess(c)
 	if err != nil {
@@ -43,24 +43,24 @@ func startProgram(c testkit.Command, died func(*Program, error)) (*Program, erro
 	return keepProcess(process, died), nil
 }
 
-// keepProcess keeps a command running that runs already.
+// superviseProcess supervises a process that is already running.
 func keepProcess(process *testkit.Process, died func(*Program, error)) *Program {
 	p := &Program{Name: process.Name(), Process: process, died: died}
 	p.keep()
 	return p
 }
 
-// letGo lets it end for good, from now on.
 func (p *Program) letGo() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.release()
 }
 
-// LetGo lets it end for good, from now on, without being told to; Start starts it again.
+// DisableRestart stops supervising the process, so that its next exit is not treated as a crash.
+// Start resumes supervision.
 func (p *Program) LetGo() { p.letGo() }
 
-// hold keeps the present run after letGo.
+// enableRestart resumes supervision after disableRestart.
 func (p *Program) hold() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,13 +68,14 @@ func (p *Program) hold() {
 	p.keep()
 }
 
-// keep watches over the present run; p.mu is held, but by who made p.
+// startWatcher begins supervising the process. The caller must hold p.mu unless p is not yet
+// shared.
 func (p *Program) keep() {
 	p.watcher = &watcher{released: make(chan struct{})}
 	go p.watch(p.watcher, p.Process.Done())
 }
 
-// release ends that; p.mu is held.
+// stopWatcher stops supervising the process. The caller must hold p.mu.
 func (p *Program) release() {
 	if p.watcher != nil {
 		close(p.watcher.released)
@@ -82,7 +83,7 @@ func (p *Program) release() {
 	}
 }
 
-// watch waits for the end of each run, and starts the next, until w is released.
+// watch restarts the process after each exit until w is stopped.
 func (p *Program) watch(w *watcher, done <-chan struct{}) {
 	for {
 		select {
@@ -105,14 +106,15 @@ func (p *Program) watch(w *watcher, done <-chan struct{}) {
 	}
 }
 
-// watched says that w is not released.
+// isActive reports whether w is still the component's watcher.
 func (p *Program) watched(w *watcher) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.watcher == w
 }
 
-// restart starts the next run, unless w is released. It returns the run's end.
+// restart starts the process and returns a channel that is closed when it exits. It returns nil if
+// w was stopped or the process failed to start.
 func (p *Program) restart(w *watcher) <-chan struct{} {
 	p.mu.Lock()
 	if p.watcher != w {
@@ -131,7 +133,7 @@ func (p *Program) restart(w *watcher) <-chan struct{} {
 	return p.Process.Done()
 }
 
-// Stop asks it to end, as systemctl stop does, and waits until it has.
+// Stop shuts the process down gracefully and waits for it to exit.
 func (p *Program) Stop(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,7 +146,7 @@ func (p *Program) Stop(ctx context.Context) error {
 	return nil
 }
 
-// Start starts it again after Stop.
+// Start starts and supervises a stopped component.
 func (p *Program) Start() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,7 +157,7 @@ func (p *Program) Start() error {
 	return nil
 }
 
-// Restart ends it, as systemctl restart does, and starts it again.
+// Restart stops the component gracefully and starts it again.
 func (p *Program) Restart(ctx context.Context) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
@@ -163,7 +165,7 @@ func (p *Program) Restart(ctx context.Context) error {
 	return p.Start()
 }
 
-// Replace has it run another binary: the present run ends, and the next one begins.
+// Replace stops the component and starts it from a different binary.
 func (p *Program) Replace(ctx context.Context, binary string) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
@@ -181,7 +183,8 @@ func (p *Program) Replace(ctx context.Context, binary string) error {
 	return nil
 }
 
-// beside starts the next run, of a binary, while the present one goes on, which is returned. Nobody keeps that any more.
+// startReplacement starts a new process from binary without stopping the old one. It returns the
+// old process, which is no longer supervised.
 func (p *Program) beside(binary string) (before *testkit.Process, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +201,7 @@ func (p *Program) beside(binary string) (before *testkit.Process, err error) {
 	return before, nil
 }
 
-// kill ends it at once, for the end of the demo.
+// kill stops supervising the process and kills it.
 func (p *Program) kill() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -30,18 +30,18 @@ func TestProgramThatDiesIsRestarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-died; !strings.HasPrefix(got, "sleeper: ") {
-		t.Errorf("told of %q", got)
+		t.Errorf("got crash report %q, want one for sleeper", got)
 	}
 	err = poll.Until(t.Context(), 10*time.Millisecond, "the restart", func(ctx context.Context) error {
 		if !p.Process.Running() || p.Process.PID() == first {
-			return errors.New("it does not run")
+			return errors.New("process has not restarted")
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	// What is asked for is no death.
+	// A requested stop must not be reported as a crash.
 	if err := p.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -50,12 +50,13 @@ func TestProgramThatDiesIsRestarted(t *testing.T) {
 	}
 	select {
 	case what := <-died:
-		t.Errorf("a stop that was asked for counts as a death: %s", what)
+		t.Errorf("Stop was reported as a crash: %s", what)
 	default:
 	}
 }
 
-// Stopped and started while a restart is due: the run that was asked for is kept like the first.
+// Calling Stop and Start while a restart is pending must cancel that restart and supervise the new
+// process.
 func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 	t.Parallel()
 	died := make(chan string, 10)
@@ -81,14 +82,14 @@ func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	started := p.Process.PID()
-	// The restart that was due is over by then.
+	// Wait until the canceled restart would have happened.
 	select {
 	case what := <-died:
-		t.Errorf("the run that was asked for counts as dead: %s", what)
+		t.Errorf("the new process was reported as crashed: %s", what)
 	case <-time.After(restartAfter + 300*time.Millisecond):
 	}
 	if !p.Process.Running() || p.Process.PID() != started {
-		t.Errorf("running %v as %d, started as %d", p.Process.Running(), p.Process.PID(), started)
+		t.Errorf("got running=%v with PID %d, want a running process with PID %d", p.Process.Running(), p.Process.PID(), started)
 	}
 	if err := p.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -96,7 +97,7 @@ func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 	<-died
 	err = poll.Until(t.Context(), 10*time.Millisecond, "the restart", func(context.Context) error {
 		if !p.Process.Running() || p.Process.PID() == started {
-			return errors.New("it does not run")
+			return errors.New("process has not restarted")
 		}
 		return nil
 	})

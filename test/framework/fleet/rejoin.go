@@ -64,8 +64,8 @@ func (f *Fleet) ReplaceTenant(ctx context.Context, t *Tenant, beforeRestore func
 	})
 }
 
-// rejoinTenant does what docs/api.md has a person do where another cluster replaces a tenant's: the agent's identity is made there,
-// the Tenant is bound to it, and its agent starts.
+// rejoinTenant connects a replacement cluster as an administrator would. It installs the agent's
+// RBAC objects, binds the Tenant to the new cluster UID and starts the agent.
 func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	if err := rbac.InstallTenant(ctx, t.RESTConfig()); err != nil {
 		return err
@@ -79,7 +79,7 @@ func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	}
 	system := &v1.Namespace{}
 	if err := t.API.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system); err != nil {
-		return fmt.Errorf("reading which cluster %s is now: %w", t.Name(), err)
+		return fmt.Errorf("reading the cluster UID of %s: %w", t.Name(), err)
 	}
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.Name()}}
 	bind := client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationClusterUID, system.UID))
@@ -89,8 +89,8 @@ func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	return t.Agent.Start()
 }
 
-// backup is a cluster's Deployments and Services of a namespace that stay there, as backup tools keep them: without identity and status, and without
-// what a cluster chooses for itself, node ports included.
+// backup returns a namespace's Deployments and Services as a backup tool would save them: without
+// UIDs, status, cluster IPs or node ports. It skips objects that are being deleted.
 func (c *Cluster) backup(ctx context.Context, namespace string) ([]*unstructured.Unstructured, error) {
 	deployments, services := &appsv1.DeploymentList{}, &v1.ServiceList{}
 	err := errors.Join(c.API.List(ctx, deployments, client.InNamespace(namespace)), c.API.List(ctx, services, client.InNamespace(namespace)))
@@ -123,7 +123,7 @@ func (c *Cluster) backup(ctx context.Context, namespace string) ([]*unstructured
 	for i := range services.Items {
 		s := &services.Items[i]
 		if s.Name == "kubernetes" {
-			continue // each cluster's own
+			continue // The API server creates this Service.
 		}
 		s.SetGroupVersionKind(v1.SchemeGroupVersion.WithKind("Service"))
 		s.Spec.ClusterIP, s.Spec.ClusterIPs, s.Spec.HealthCheckNodePort = "", nil, 0

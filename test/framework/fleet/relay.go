@@ -11,25 +11,25 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// dialTimeout is how long a relay tries to reach what it passes connections on to.
+// dialTimeout limits how long a relay waits to connect to its destination.
 const dialTimeout = 5 * time.Second
 
-// Relay passes connections on to an address of this host, and can be cut. Where nobody listens, a connection is closed at once, and
-// where one side ends, so does the other: who is relayed sees what he would see there. While it is cut nothing passes and nothing is
-// closed, as when packets are lost: who is on either side sees silence. What was sent meanwhile arrives when it is mended.
-// Its methods may be called from several goroutines.
+// Relay is a TCP forwarder that can simulate a network partition. It closes a connection if the
+// destination is unreachable or either side closes. While it is paused, it forwards and closes
+// nothing, as if all packets were lost, and it delivers the pending data when it resumes. It is
+// safe for concurrent use.
 type Relay struct {
 	listener net.Listener
 	to       netip.AddrPort
 
 	mu     sync.Mutex
 	closed bool
-	open   chan struct{} // closed: it passes
+	open   chan struct{} // Receiving blocks while the relay is paused.
 	conns  map[net.Conn]struct{}
 	all    sync.WaitGroup
 }
 
-// NewRelay relays what a listener accepts, until Close, which closes that too.
+// NewRelay forwards the connections accepted by l to the given address. Close also closes l.
 func NewRelay(l net.Listener, to netip.AddrPort) *Relay {
 	r := &Relay{listener: l, to: to, open: make(chan struct{}), conns: map[net.Conn]struct{}{}}
 	close(r.open)
@@ -45,7 +45,7 @@ func NewRelay(l net.Listener, to netip.AddrPort) *Relay {
 	return r
 }
 
-// Cut lets nothing pass, until Mend.
+// PauseTraffic blocks all traffic until ResumeTraffic is called.
 func (r *Relay) Cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,18 +54,18 @@ func (r *Relay) Cut() {
 		if !r.closed {
 			r.open = make(chan struct{})
 		}
-	default: // it is cut
+	default: // already paused
 	}
 }
 
-// Mend lets all pass again.
+// ResumeTraffic lets traffic flow again after PauseTraffic.
 func (r *Relay) Mend() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mend()
 }
 
-// mend is Mend; r.mu is held.
+// resumeLocked implements ResumeTraffic. The caller must hold r.mu.
 func (r *Relay) mend() {
 	select {
 	case <-r.open:
@@ -74,7 +74,7 @@ func (r *Relay) mend() {
 	}
 }
 
-// Kubeconfig writes another form of a kubeconfig to a path: it goes by this relay.
+// Kubeconfig copies the kubeconfig at source to path and points the copy to this relay.
 func (r *Relay) Kubeconfig(of, path string) error {
 	c, err := clientcmd.LoadFromFile(of)
 	if err != nil {
@@ -90,7 +90,7 @@ func (r *Relay) Kubeconfig(of, path string) error {
 	return nil
 }
 
-// Close ends it with all its connections.
+// Close stops the relay and closes all of its connections.
 func (r *Relay) Close() {
 	_ = r.listener.Close()
 	r.mu.Lock()
@@ -120,7 +120,7 @@ func (r *Relay) pass(c net.Conn) {
 	ended := make(chan struct{}, 2)
 	for _, way := range [][2]net.Conn{{c, d}, {d, c}} {
 		r.all.Go(func() {
-			_, _ = io.Copy(gated{way[0], r}, way[1]) // whatever ends it, it has ended
+			_, _ = io.Copy(gated{way[0], r}, way[1]) // An error ends the connection just as EOF does.
 			ended <- struct{}{}
 		})
 	}
@@ -128,7 +128,7 @@ func (r *Relay) pass(c net.Conn) {
 	<-r.gate()
 }
 
-// gated writes once the relay passes.
+// pausableConn blocks writes while the relay is paused.
 type gated struct {
 	net.Conn
 	relay *Relay
@@ -145,7 +145,7 @@ func (r *Relay) gate() <-chan struct{} {
 	return r.open
 }
 
-// keep returns false after Close.
+// track registers a connection for Close. It returns false if the relay is already closed.
 func (r *Relay) keep(c net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

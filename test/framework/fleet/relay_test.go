@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// echo answers each connection with what it says, until the test ends.
+// echo starts a TCP echo server that runs until the test ends.
 func echo(t *testing.T) netip.AddrPort {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -25,7 +25,7 @@ func echo(t *testing.T) netip.AddrPort {
 			}
 			go func() {
 				defer c.Close()
-				_, _ = io.Copy(c, c) // until the other side ends it
+				_, _ = io.Copy(c, c)
 			}()
 		}
 	}()
@@ -55,7 +55,7 @@ func says(t *testing.T, c net.Conn, r *bufio.Reader, want string, within time.Du
 	}
 	got, err := r.ReadString('\n')
 	if err == nil && got != want {
-		t.Fatalf("%q came back, not %q", got, want)
+		t.Fatalf("got %q, want %q", got, want)
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func TestACutRelayIsSilentAndLosesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Cut()
-	r.Cut() // again changes nothing
+	r.Cut() // Pausing is idempotent.
 	send("meanwhile\n")
 	late, err := net.Dial("tcp", c.RemoteAddr().String())
 	if err != nil {
@@ -87,12 +87,12 @@ func TestACutRelayIsSilentAndLosesNothing(t *testing.T) {
 		}
 		_, err := silent.Read(make([]byte, 1))
 		if e, ok := err.(net.Error); !ok || !e.Timeout() {
-			t.Errorf("a connection of a cut relay was not silent: %v", err)
+			t.Errorf("reading through a paused relay: got %v, want a timeout", err)
 		}
 	}
 	r.Mend()
 	if err := says(t, c, answers, "meanwhile\n", 10*time.Second); err != nil {
-		t.Errorf("what was sent while it was cut did not arrive: %s", err)
+		t.Errorf("data sent during the pause was not delivered: %s", err)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestARelayToNobodyCloses(t *testing.T) {
 	}
 	_, c, answers := dialRelay(t, nobody)
 	if err := says(t, c, answers, "", 10*time.Second); err != io.EOF {
-		t.Errorf("%v, not the end of the connection", err)
+		t.Errorf("got %v, want EOF", err)
 	}
 }
 
@@ -121,6 +121,6 @@ func TestACutRelayCanBeClosed(t *testing.T) {
 	}
 	r.Close()
 	if err := says(t, c, answers, "never\n", 10*time.Second); err == nil {
-		t.Error("a connection outlived its relay")
+		t.Error("connection stayed open after the relay was closed")
 	}
 }

@@ -11,22 +11,26 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// world is the network namespaces of one demo. The path of a packet:
+// topology holds the network namespaces of a fleet:
 //
 //	clients-1 ──10.91.1.0/24── edge-1 ──10.92.1.0/24──┐
 //	                                                  ├── nodes (all of 10.20.0.0/16)
 //	clients-2 ──10.91.2.0/24── edge-2 ──10.92.2.0/24──┘
 //
-// IPv6 beside it: fd00:91:1::/64, fd00:92:1::/64, fd00:20::/32. Each edge takes all of 10.80.0.0/24 and fd00:80::/120, what is
-// granted, for its own: it refuses what no proxy serves. Everything else of the demo, API servers included, is on this
-// host's loopback; what the programs in the namespaces need of it is relayed to the same address there.
+// The matching IPv6 ranges are fd00:91:N::/64, fd00:92:N::/64 and fd00:20::/32. Each edge namespace
+// runs one proxy and has local routes for the load balancer ranges 10.80.0.0/24 and fd00:80::/120,
+// so connections to unserved addresses are refused.
+//
+// All other processes use the host's loopback interface. Relays make the API servers reachable at
+// the same addresses inside the namespaces.
 type world struct {
 	network        *netns.Network
 	nodes          *netns.Namespace
 	edges, clients []*netns.Namespace
 }
 
-// newWorld makes the namespaces, with the addresses of all tenants' nodes.
+// newNamespacedNetwork creates the network namespaces and assigns the node addresses of all
+// tenants.
 func newWorld(tenants int) (*Network, error) {
 	w := &world{network: netns.New()}
 	result := &Network{world: w}
@@ -62,7 +66,7 @@ func newWorld(tenants int) (*Network, error) {
 	}
 	if err := w.network.Err(); err != nil {
 		w.network.Close()
-		return nil, fmt.Errorf("making network namespaces: %w", err)
+		return nil, fmt.Errorf("creating network namespaces: %w", err)
 	}
 	return result, nil
 }
@@ -71,17 +75,17 @@ func (w *world) close() { w.network.Close() }
 
 func (w *world) nodesHost() testkit.Host { return w.nodes }
 
-// proxyHost is that of the proxy of that number, counted from 1.
+// proxyHost returns a proxy's network namespace. Proxy numbers start at 1.
 func (w *world) proxyHost(number int) testkit.Host { return w.edges[number-1] }
 
-// dialProxy dials from the clients whose packets go to the proxy of that number.
+// dialProxy returns a function that dials from the network namespace of a proxy's clients.
 func (w *world) dialProxy(number int) traffic.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		return w.clients[number-1].Dial(ctx, net.Dialer{}, network, address)
 	}
 }
 
-// clientsPath opens the namespace of those clients.
+// clientsPath returns the path of the network namespace of a proxy's clients.
 func (w *world) clientsPath(number int) string { return w.clients[number-1].Path() }
 
 func (w *world) relayToNodes(a netip.AddrPort) (*Relay, error) { return relay(w.nodes, a) }
@@ -90,7 +94,7 @@ func (w *world) relayToProxy(number int, a netip.AddrPort) (*Relay, error) {
 	return relay(w.edges[number-1], a)
 }
 
-// relay lets programs of a namespace reach an address of this host's loopback as if it were their own.
+// relay makes one of the host's loopback addresses reachable at the same address inside ns.
 func relay(ns *netns.Namespace, a netip.AddrPort) (*Relay, error) {
 	l, err := ns.Listen("tcp", a.String())
 	if err != nil {

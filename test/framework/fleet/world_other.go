@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// world is the network namespaces of one demo: there are none but on Linux.
+// topology is empty on this platform, because network namespaces require Linux.
 type world struct{}
 
 func newWorld(int) (*Network, error) { return nil, errors.New("network namespaces need Linux") }

@@ -19,8 +19,8 @@ import (
 // starting serializes starts. They are CPU-bound, so parallel starts only time out together.
 var starting sync.Mutex
 
-// Start starts a control plane that lives as long as the test. Where the test fails,
-// the ends of its logs are logged.
+// Start starts a control plane that runs until the test ends. If the test fails, it prints the tail
+// of each process's log.
 func Start(t testing.TB, o testkit.Options) *testkit.ControlPlane {
 	t.Helper()
 	starting.Lock()
@@ -34,7 +34,7 @@ func Start(t testing.TB, o testkit.Options) *testkit.ControlPlane {
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, p := range c.Processes() {
-				t.Logf("end of the log of %s:\n%s", p.Name(), p.LogTail())
+				t.Logf("log tail of %s:\n%s", p.Name(), p.LogTail())
 			}
 		}
 		if err := c.Stop(context.Background()); err != nil {
@@ -44,7 +44,7 @@ func Start(t testing.TB, o testkit.Options) *testkit.ControlPlane {
 	return c
 }
 
-// StartNodes gives it nodes of these names.
+// StartNodes starts simulated nodes with the given names.
 func StartNodes(t testing.TB, c *testkit.ControlPlane, names ...string) {
 	t.Helper()
 	specs := []testkit.NodeSpec{}
@@ -56,8 +56,8 @@ func StartNodes(t testing.TB, c *testkit.ControlPlane, names ...string) {
 	}
 }
 
-// StartProcess starts a command that is killed at the end of the test. Without a Log it
-// gets one, which is logged where the test fails.
+// StartProcess starts a command and kills it when the test ends. c.Log defaults to a temporary
+// file. If the test fails, the tail of the log is printed.
 func StartProcess(t testing.TB, c testkit.Command) *testkit.Process {
 	t.Helper()
 	if c.Log == "" {
@@ -76,7 +76,7 @@ func StartProcess(t testing.TB, c testkit.Command) *testkit.Process {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("end of the log of %s:\n%s", p.Name(), p.LogTail())
+			t.Logf("log tail of %s:\n%s", p.Name(), p.LogTail())
 		}
 		if err := p.Kill(); err != nil {
 			t.Error(err)

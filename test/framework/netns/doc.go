@@ -1,18 +1,11 @@
-// Package netns turns a few lines into a network of this machine's own: network
-// namespaces joined by links, with addresses and routes, in which tests dial,
-// listen and start processes.
+// Package netns builds test networks from network namespaces, veth pairs, bridges and routes. Tests
+// can dial, listen and start processes in each namespace. The package requires Linux and root
+// (CAP_NET_ADMIN and CAP_SYS_ADMIN).
 //
-//	Network ──Namespace──▶ Namespace ──Link, Bridge, Address, Route──▶ a topology
-//	                          │
-//	                          └─Do, Dial, Listen, ListenPacket, Start──▶ sockets and processes in it
+// Namespaces are anonymous. Only a file descriptor, open sockets and running processes keep one
+// alive, so the kernel cleans up even if the test crashes. A socket stays in the namespace in which
+// it was opened and can be used from any goroutine.
 //
-// A Namespace has no name in the file system: it is held by a file descriptor, by
-// the sockets opened in it and by the processes started in it, and is gone when
-// they are, however this process ends. A socket stays in the namespace in which it
-// was opened, so that connections and listeners can be used from any goroutine.
-//
-// Building is written without error checks: the first failure is remembered,
-// what follows does nothing, and Network.Err says what failed.
-//
-// It needs root (CAP_NET_ADMIN and CAP_SYS_ADMIN) and Linux.
+// The methods that build the network return no errors. After the first failure they do nothing, and
+// Network.Err returns that failure.
 package netns

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Link joins two namespaces by a cable: a link of each, both up.
+// Link connects two namespaces with a veth pair and brings both ends up.
 func (ns *Namespace) Link(name string, peer *Namespace, peerName string) {
-	ns.network.try(fmt.Sprintf("joining %s of %s and %s of %s", name, ns.name, peerName, peer.name), func() error {
+	ns.network.try(fmt.Sprintf("creating a veth pair between %s in %s and %s in %s", name, ns.name, peerName, peer.name), func() error {
 		err := ns.handle.LinkAdd(&netlink.Veth{
 			LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: peerName, PeerNamespace: netlink.NsFd(int(peer.file.Fd())),
 		})
@@ -25,9 +25,9 @@ func (ns *Namespace) Link(name string, peer *Namespace, peerName string) {
 	})
 }
 
-// Bridge makes a switch, up, without ports.
+// Bridge creates a bridge without ports and brings it up.
 func (ns *Namespace) Bridge(name string) {
-	ns.network.try(fmt.Sprintf("making bridge %s in %s", name, ns.name), func() error {
+	ns.network.try(fmt.Sprintf("creating bridge %s in %s", name, ns.name), func() error {
 		snoop := false
 		if err := ns.handle.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}, MulticastSnooping: &snoop}); err != nil {
 			return err
@@ -36,9 +36,9 @@ func (ns *Namespace) Bridge(name string) {
 	})
 }
 
-// Plug puts a link of this namespace into a bridge of it.
+// AddToBridge attaches a link to a bridge in the same namespace.
 func (ns *Namespace) Plug(bridge, link string) {
-	ns.network.try(fmt.Sprintf("putting %s into bridge %s in %s", link, bridge, ns.name), func() error {
+	ns.network.try(fmt.Sprintf("attaching %s to bridge %s in %s", link, bridge, ns.name), func() error {
 		b, err := ns.handle.LinkByName(bridge)
 		if err != nil {
 			return err
@@ -51,14 +51,14 @@ func (ns *Namespace) Plug(bridge, link string) {
 	})
 }
 
-// Up and Down switch a link.
+// Up brings a link up.
 func (ns *Namespace) Up(link string) {
-	ns.network.try(fmt.Sprintf("switching %s on in %s", link, ns.name), func() error { return ns.up(link) })
+	ns.network.try(fmt.Sprintf("bringing up %s in %s", link, ns.name), func() error { return ns.up(link) })
 }
 
-// Down switches a link off: what is sent over it is lost. Its IPv6 addresses and the routes over it are lost too.
+// Down brings a link down. The kernel also removes its IPv6 addresses and its routes.
 func (ns *Namespace) Down(link string) {
-	ns.network.try(fmt.Sprintf("switching %s off in %s", link, ns.name), func() error {
+	ns.network.try(fmt.Sprintf("bringing down %s in %s", link, ns.name), func() error {
 		l, err := ns.handle.LinkByName(link)
 		if err != nil {
 			return err
@@ -75,10 +75,11 @@ func (ns *Namespace) up(link string) error {
 	return ns.handle.LinkSetUp(l)
 }
 
-// Address gives a link addresses, each with its prefix's length (10.0.0.1/24). They can be used at once.
+// Address assigns addresses in CIDR notation, such as 10.0.0.1/24, to a link. It skips duplicate
+// address detection, so they are usable immediately.
 func (ns *Namespace) Address(link string, addresses ...string) {
 	for _, a := range addresses {
-		ns.network.try(fmt.Sprintf("giving %s of %s address %s", link, ns.name, a), func() error {
+		ns.network.try(fmt.Sprintf("configuring %s in %s with address %s", link, ns.name, a), func() error {
 			l, err := ns.handle.LinkByName(link)
 			if err != nil {
 				return err
@@ -93,7 +94,7 @@ func (ns *Namespace) Address(link string, addresses ...string) {
 	}
 }
 
-// Addresses are all addresses of the namespace but link-local ones and loopback's own.
+// Addresses returns the namespace's addresses, excluding loopback and link-local ones.
 func (ns *Namespace) Addresses() ([]netip.Addr, error) {
 	if ns.network.err != nil {
 		return nil, ns.network.err
@@ -112,7 +113,7 @@ func (ns *Namespace) Addresses() ([]netip.Addr, error) {
 	return out, nil
 }
 
-// Route sends a prefix by a neighbour, in place of where it went before.
+// Route adds or replaces the route to a prefix through the gateway via.
 func (ns *Namespace) Route(prefix, via string) {
 	ns.network.try(fmt.Sprintf("routing %s via %s in %s", prefix, via, ns.name), func() error {
 		_, to, err := net.ParseCIDR(prefix)
@@ -123,9 +124,10 @@ func (ns *Namespace) Route(prefix, via string) {
 	})
 }
 
-// Local makes a whole prefix this host's own: each of its addresses can be bound and reached here.
+// LocalRoute adds a local route, so that every address in the prefix can be bound and reached in
+// this namespace.
 func (ns *Namespace) Local(prefix string) {
-	ns.network.try(fmt.Sprintf("making %s local in %s", prefix, ns.name), func() error {
+	ns.network.try(fmt.Sprintf("adding a local route for %s in %s", prefix, ns.name), func() error {
 		_, to, err := net.ParseCIDR(prefix)
 		if err != nil {
 			return err

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNotRoot says that this process may not make namespaces.
+// ErrNotRoot indicates that the process lacks the privileges to create network namespaces.
 var ErrNotRoot = errors.New("network namespaces need root; run this as root (sudo)")
 
-// Network is a set of namespaces that are built and let go of together. It is not safe for concurrent use; its Namespaces'
-// Do, Dial, Listen, ListenPacket and Start are.
+// Network is a set of namespaces that are created and closed together. It is not safe for
+// concurrent use, except for the Namespace methods Do, Dial, Listen, ListenPacket and Start.
 type Network struct {
 	err error
 	all []*Namespace
@@ -31,10 +31,11 @@ func New() *Network {
 	return n
 }
 
-// Err is the first failure of building, nil if there was none.
+// Err returns the first error that occurred while building the network, if any.
 func (n *Network) Err() error { return n.err }
 
-// Close lets go of all namespaces. Those in which sockets are open or processes run live on until these end.
+// Close releases all namespaces. The kernel keeps each one until its sockets are closed and its
+// processes have exited.
 func (n *Network) Close() {
 	for _, ns := range n.all {
 		if ns.handle != nil {
@@ -47,11 +48,12 @@ func (n *Network) Close() {
 	n.all = nil
 }
 
-// Namespace makes a namespace, with its loopback up; name is for messages only.
+// Namespace creates a namespace and brings its loopback interface up. The name is used only in
+// messages.
 func (n *Network) Namespace(name string) *Namespace {
 	ns := &Namespace{network: n, name: name}
 	n.all = append(n.all, ns)
-	n.try("making network namespace "+name, func() (err error) {
+	n.try("creating network namespace "+name, func() (err error) {
 		if ns.file, err = create(); err != nil {
 			return err
 		}
@@ -60,14 +62,14 @@ func (n *Network) Namespace(name string) *Namespace {
 		}
 		return ns.up("lo")
 	})
-	for _, of := range []string{"all", "default"} { // Addresses of links, too, are there at once.
+	for _, of := range []string{"all", "default"} { // Make link-local addresses usable immediately.
 		ns.Set("ipv6/conf/"+of+"/accept_dad", "0")
 		ns.Set("ipv6/conf/"+of+"/dad_transmits", "0")
 	}
 	return ns
 }
 
-// try does something unless something has failed before.
+// try calls do and records its error. It does nothing if an earlier step has failed.
 func (n *Network) try(what string, do func() error) {
 	if n.err != nil {
 		return
@@ -85,10 +87,11 @@ type Namespace struct {
 	handle  *netlink.Handle
 }
 
-// Name is what it is called in messages.
+// Name returns the name that identifies the namespace in messages.
 func (ns *Namespace) Name() string { return ns.name }
 
-// create makes a namespace on a thread of its own turn, which returns to where it was.
+// create returns a file for a new network namespace. The calling thread stays in its current
+// namespace.
 func create() (*os.File, error) {
 	var made *os.File
 	err := elsewhere(func() error { return unix.Unshare(unix.CLONE_NEWNET) }, func() (err error) {
@@ -100,8 +103,8 @@ func create() (*os.File, error) {
 
 func current() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
 
-// Do calls do on a thread that is in the namespace: sockets that it opens and processes that it starts are there. Only do itself
-// is, not the goroutines that it starts.
+// Do calls do on a thread inside the namespace, so the sockets and processes that it creates belong
+// to the namespace. Goroutines started by do run outside the namespace.
 func (ns *Namespace) Do(do func() error) error {
 	if ns.network.err != nil {
 		return ns.network.err
@@ -109,8 +112,8 @@ func (ns *Namespace) Do(do func() error) error {
 	return elsewhere(func() error { return unix.Setns(int(ns.file.Fd()), unix.CLONE_NEWNET) }, do)
 }
 
-// Enter takes the calling thread to the namespace, for good: it must be locked (runtime.LockOSThread) and never be unlocked, so
-// that it ends with its goroutine.
+// Enter permanently moves the calling thread into the namespace. The caller must call
+// runtime.LockOSThread first and never unlock, so that the thread exits with the goroutine.
 func (ns *Namespace) Enter() error {
 	if ns.network.err != nil {
 		return ns.network.err
@@ -121,11 +124,11 @@ func (ns *Namespace) Enter() error {
 	return nil
 }
 
-// Path opens the namespace, for as long as this process holds it.
+// Path returns the namespace's path under /proc. It is valid until the Network is closed.
 func (ns *Namespace) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), ns.file.Fd()) }
 
-// elsewhere calls do on a thread that enter has taken to another namespace, and takes it back. A thread that can't go back is
-// never used again: its goroutine stays locked to it and ends.
+// inNamespace calls enter and then do on a locked thread, and afterward restores the thread's
+// original namespace. If restoring fails, the thread stays locked so that the runtime discards it.
 func elsewhere(enter, do func() error) error {
 	result := make(chan error, 1)
 	go func() {
@@ -147,7 +150,7 @@ func elsewhere(enter, do func() error) error {
 	return <-result
 }
 
-// Set writes a kernel setting of this namespace, named by its path below /proc/sys/net.
+// Sysctl sets a kernel parameter in the namespace. The path is relative to /proc/sys/net.
 func (ns *Namespace) Set(path, value string) {
 	ns.network.try(fmt.Sprintf("setting net/%s to %s in %s", path, value, ns.name), func() error {
 		return ns.Do(func() error { return os.WriteFile(filepath.Join("/proc/sys/net", path), []byte(value), 0) })

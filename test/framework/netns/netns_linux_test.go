@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-// pair is two namespaces on one cable.
+// pair creates two namespaces connected by a veth pair.
 func pair(t *testing.T) (n *netns.Network, a, b *netns.Namespace) {
 	t.Helper()
 	n = netns.New()
@@ -47,9 +47,9 @@ func TestFirstFailureIsRemembered(t *testing.T) {
 	a.Address("eth7", "10.0.0.3/24")
 	a.Up("eth8")
 	if err := n.Err(); err == nil || !strings.Contains(err.Error(), "eth7") {
-		t.Errorf("got %v, want what failed first", err)
+		t.Errorf("got %v, want the error about eth7", err)
 	}
 	if err := a.Do(func() error { return nil }); err == nil {
-		t.Error("a broken network is used")
+		t.Error("Do succeeded although building the network failed")
 	}
 }

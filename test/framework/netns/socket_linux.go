@@ -6,7 +6,7 @@ import (
 	"os/exec"
 )
 
-// Dial connects from the namespace, as the dialer says. The address must be numeric.
+// Dial uses d to connect from the namespace. The address must be numeric.
 func (ns *Namespace) Dial(ctx context.Context, d net.Dialer, network, address string) (c net.Conn, err error) {
 	err = ns.Do(func() (err error) {
 		c, err = d.DialContext(ctx, network, address)
@@ -33,5 +33,5 @@ func (ns *Namespace) ListenPacket(network, address string) (c net.PacketConn, er
 	return c, err
 }
 
-// Start starts a process in the namespace. All of it stays there.
+// Start starts a process in the namespace.
 func (ns *Namespace) Start(cmd *exec.Cmd) error { return ns.Do(cmd.Start) }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Until calls f every so often until it returns nil. When ctx ends, the error says what
-// was waited for and f's last error. What f finds as ctx ends doesn't count: a call that was
-// cut short looks like one that was turned away.
+// Until calls f at the given interval until it returns nil. If ctx ends first, the error includes
+// the description and f's last error. A success after ctx has ended is ignored, because a check
+// that expects a request to fail would otherwise pass when the request is canceled.
 func Until(ctx context.Context, every time.Duration, what string, f func(context.Context) error) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()

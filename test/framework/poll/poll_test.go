@@ -12,12 +12,12 @@ func TestUntilCountsNothingThatItCutShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err := Until(ctx, time.Second, "a client to be turned away", func(ctx context.Context) error {
-			<-ctx.Done() // its call is cut short
+		err := Until(ctx, time.Second, "a request to be rejected", func(ctx context.Context) error {
+			<-ctx.Done()
 			return nil
 		})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%v, want it to say that time was over", err)
+			t.Errorf("got %v, want context.DeadlineExceeded", err)
 		}
 	})
 }

@@ -5,15 +5,14 @@ import (
 	"strings"
 )
 
-// defaultControllers are all that `kube controllers` runs by default. They are named
-// here so that options can add to them.
+// defaultControllers repeats the default list of `kube controllers`, so that Options can extend it.
 var defaultControllers = []string{
 	"namespace", "serviceaccount", "serviceaccount-token", "root-ca-publisher",
 	"clusterrole-aggregation", "garbage-collector", "endpointslice",
 	"deployment", "replicaset", "node-lifecycle", "taint-eviction", "scheduler",
 }
 
-// auditPolicy: every write, once it is answered, without bodies.
+// auditPolicy logs the metadata of every completed write request.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -23,8 +22,8 @@ rules:
 - {level: Metadata}
 `
 
-// Groups and plugins that nobody here uses cost 70 MB. A plugin that watches a group
-// goes with it.
+// Disabling unused API groups and admission plugins saves 70 MB of memory. A plugin must be
+// disabled together with the group that it watches.
 var (
 	unusedGroups = []string{
 		"autoscaling/v1", "autoscaling/v2", "batch/v1", "certificates.k8s.io/v1", "node.k8s.io/v1",
@@ -68,8 +67,8 @@ func (c *ControlPlane) apiServerFlags() []string {
 		"--endpoint-reconciler-type=none",
 	}
 	if !c.options.PriorityAndFairness {
-		// Without it only a count of requests is left, whose default (200 writes) turns
-		// bursts away for a second.
+		// Raise the in-flight limits. With the default of 200 writes, bursts are rejected and retried a
+		// second later.
 		flags = append(flags, "--enable-priority-and-fairness=false", "--max-requests-inflight=2000", "--max-mutating-requests-inflight=1000")
 		groups = append(groups[:len(groups):len(groups)], fairnessGroup)
 	}

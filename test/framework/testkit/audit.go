@@ -9,25 +9,24 @@ import (
 	"time"
 )
 
-// Write is one write request that the API server answered.
+// Write is a write request recorded in the audit log.
 type Write struct {
 	At         time.Time
 	User       string
 	UserAgent  string
 	Verb       string // create, update, patch, delete, deletecollection
 	Group      string
-	Resource   string // plural, with the subresource: pods/status
+	Resource   string // plural name and optional subresource, such as pods/status
 	Namespace  string
 	Name       string
 	StatusCode int
 }
 
-// AuditLog is the path of the audit log; it exists with Options.Audit only.
+// AuditLog returns the path of the audit log, which exists only if Options.Audit is set.
 func (c *ControlPlane) AuditLog() string { return c.path("audit.log") }
 
-// Writes reads the audit log from a byte offset and returns what follows it, with the
-// next offset: take the offset before a measurement and read from it afterwards. A
-// write is in the log before its answer is sent.
+// Writes returns the audit log entries after a byte offset, and the offset for the next call. The
+// API server logs a write before it sends the response.
 func (c *ControlPlane) Writes(offset int64) ([]Write, int64, error) {
 	f, err := os.Open(c.AuditLog())
 	if err != nil {
@@ -46,7 +45,7 @@ func readWrites(r io.Reader, offset int64) ([]Write, int64, error) {
 	for {
 		line, err := lines.ReadBytes('\n')
 		if err == io.EOF {
-			return writes, offset, nil // half a line is for the next time
+			return writes, offset, nil // Leave a partial line for the next call.
 		}
 		if err != nil {
 			return writes, offset, fmt.Errorf("reading audit log: %w", err)

@@ -14,11 +14,11 @@ import (
 // KubeBinaryEnv names the environment variable with the path of the kube binary.
 const KubeBinaryEnv = "FAIRLEAD_KUBE"
 
-// ErrNoKubeBinary says that the kube binary is not built.
+// ErrNoKubeBinary indicates that the kube binary has not been built.
 var ErrNoKubeBinary = errors.New("no kube binary; run `make kube`")
 
-// KubeBinary finds the kube binary: the given path, else $FAIRLEAD_KUBE, else bin/kube
-// under the root of the module that the working directory is in.
+// KubeBinary returns the absolute path of the kube binary. An empty path defaults to
+// $FAIRLEAD_KUBE, and then to bin/kube in the module root.
 func KubeBinary(path string) (string, error) {
 	if path == "" {
 		path = os.Getenv(KubeBinaryEnv)
@@ -40,7 +40,8 @@ func KubeBinary(path string) (string, error) {
 	return path, nil
 }
 
-// ModuleRoot is the folder of fairlead.dev/fairlead's go.mod at or above the working directory.
+// ModuleRoot returns the root directory of the main module, searching upward from the working
+// directory.
 func ModuleRoot() (string, error) {
 	start, err := os.Getwd()
 	if err != nil {

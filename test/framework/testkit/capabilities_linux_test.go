@@ -12,7 +12,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// effective reads which capabilities a child has that drops some.
+// childCapabilities returns the effective capabilities of a child started with the given ones
+// dropped.
 func effective(t *testing.T, drop ...uintptr) uint64 {
 	t.Helper()
 	command := testkit.Command{Path: "/bin/cat", Args: []string{"/proc/self/status"}, Log: filepath.Join(t.TempDir(), "log"), DropCapabilities: drop}
@@ -45,14 +46,14 @@ func TestDroppedCapabilityIsGoneInThatChildAlone(t *testing.T) {
 	ours := effective(t)
 	if os.Geteuid() != 0 {
 		if ours&bind != 0 {
-			t.Error("a child of a plain user may bind port 80")
+			t.Error("child of an unprivileged user has CAP_NET_BIND_SERVICE")
 		}
 		return
 	}
 	if got := effective(t, unix.CAP_NET_BIND_SERVICE); got != ours&^bind {
-		t.Errorf("a child that drops it has %x, others have %x", got, ours)
+		t.Errorf("got capabilities %x, want %x without CAP_NET_BIND_SERVICE", got, ours)
 	}
 	if got := effective(t); got != ours {
-		t.Errorf("the next child has %x, the one before had %x", got, ours)
+		t.Errorf("next child: got capabilities %x, want %x", got, ours)
 	}
 }

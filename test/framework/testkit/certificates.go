@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// certLife is how long certificates are valid; control planes live shorter.
+// certValidity is longer than any test control plane runs.
 const certLife = 30 * 24 * time.Hour
 
 // authority issues a control plane's certificates. It is safe for concurrent use.
@@ -30,18 +30,18 @@ type keyPair struct{ cert, key []byte }
 func newAuthority() (*authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("making CA key: %w", err)
+		return nil, fmt.Errorf("generating CA key: %w", err)
 	}
 	t := template(pkix.Name{CommonName: "testkit-ca"})
 	t.IsCA, t.BasicConstraintsValid = true, true
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature
 	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("making CA certificate: %w", err)
+		return nil, fmt.Errorf("creating CA certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("making CA certificate: %w", err)
+		return nil, fmt.Errorf("creating CA certificate: %w", err)
 	}
 	return &authority{cert: cert, key: key, pem: encode("CERTIFICATE", der)}, nil
 }
@@ -70,7 +70,7 @@ func (a *authority) issue(t *x509.Certificate) (keyPair, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, a.cert, key.Public(), a.key)
 	if err != nil {
-		return keyPair{}, fmt.Errorf("making certificate for %s: %w", t.Subject.CommonName, err)
+		return keyPair{}, fmt.Errorf("creating certificate for %s: %w", t.Subject.CommonName, err)
 	}
 	return keyPair{cert: encode("CERTIFICATE", der), key: keyPEM}, nil
 }
@@ -78,11 +78,11 @@ func (a *authority) issue(t *x509.Certificate) (keyPair, error) {
 func newKey() (*ecdsa.PrivateKey, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("making key: %w", err)
+		return nil, nil, fmt.Errorf("generating key: %w", err)
 	}
 	der, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("making key: %w", err)
+		return nil, nil, fmt.Errorf("encoding key: %w", err)
 	}
 	return key, encode("EC PRIVATE KEY", der), nil
 }

@@ -15,14 +15,14 @@ import (
 // clusterAPI is the module whose CRDs are used.
 const clusterAPI = "sigs.k8s.io/cluster-api@v1.14.2"
 
-// bases are where each of its parts keeps its CRDs.
+// crdDir is the directory of CRDs within each Cluster API component.
 const bases = "config/crd/bases"
 
-// ClusterAPICRD is the CRD of one of Cluster API's own kinds, by its plural, from its module: which is downloaded where the module
-// cache has it not.
+// ClusterAPICRD returns the CRD of a Cluster API resource, such as "machines". It downloads the
+// Cluster API module if it is not in the module cache.
 func ClusterAPICRD(ctx context.Context, kinds string) (*unstructured.Unstructured, error) {
 	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", clusterAPI)
-	cmd.Dir, cmd.Stderr = os.TempDir(), os.Stderr // outside of this module, which doesn't require it
+	cmd.Dir, cmd.Stderr = os.TempDir(), os.Stderr // Run outside this module, which does not depend on Cluster API.
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("downloading %s: %w", clusterAPI, err)
@@ -41,7 +41,7 @@ func ClusterAPICRD(ctx context.Context, kinds string) (*unstructured.Unstructure
 	}
 	u := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal(b, &u.Object); err != nil {
-		return nil, fmt.Errorf("CRD of %s: %w", kinds, err)
+		return nil, fmt.Errorf("parsing the %s CRD: %w", kinds, err)
 	}
 	return u, nil
 }

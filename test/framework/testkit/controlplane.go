@@ -17,21 +17,21 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// startAttempts: an attempt fails without our fault if somebody takes a port between
-// our look and the start.
+// startAttempts allows for retries, because another process can bind a port after it was found to
+// be free.
 const startAttempts = 3
 
-// ControlPlane is a running etcd, API server and set of controllers. Its methods may
-// be called at the same time, but those that start or stop something wait for each other.
+// ControlPlane is a running etcd, API server and set of controllers. It is safe for concurrent use.
+// Methods that start or stop processes are serialized.
 type ControlPlane struct {
 	options Options
-	kube    string // the binary
+	kube    string // path of the kube binary
 	dir     string
-	temp    *tempDir // nil if the directory is not ours
+	temp    *tempDir // nil if Options.Dir is set
 	subnet  *subnet
 	ca      *authority
 	config  *rest.Config
-	http    *http.Client // with config's identity
+	http    *http.Client // authenticates as the administrator
 
 	mu          sync.Mutex
 	etcd        *Process
@@ -41,9 +41,9 @@ type ControlPlane struct {
 	nodes       []NodeSpec
 }
 
-// Start starts a control plane and returns when it is ready: the API server says so,
-// and the namespace default has its ServiceAccount. ctx limits the start only; the
-// control plane runs until Stop, or until this process ends.
+// Start starts a control plane and waits until the API server is ready and the default
+// ServiceAccount exists. ctx applies only to startup. The control plane runs until Stop is called
+// or this process exits.
 func Start(ctx context.Context, o Options) (*ControlPlane, error) {
 	if o.Name == "" {
 		o.Name = "kube"
@@ -65,8 +65,8 @@ func Start(ctx context.Context, o Options) (*ControlPlane, error) {
 	}
 }
 
-// errEnded says that a process of the control plane ended while it should have started.
-var errEnded = errors.New("ended before it was ready")
+// errExited indicates that a process exited during startup.
+var errEnded = errors.New("exited before it was ready")
 
 func startOnce(ctx context.Context, o Options, kube string) (_ *ControlPlane, err error) {
 	c := &ControlPlane{options: o, kube: kube}
@@ -120,7 +120,7 @@ func (c *ControlPlane) startEtcd() (err error) {
 		"--listen-client-url=" + c.url("http", etcdPort),
 		"--listen-peer-url=" + c.url("http", etcdPeerPort),
 		"--unsafe-no-fsync",
-		"--heartbeat-ms=25", // ready sooner; 0.38 instead of 0.27 s of CPU a minute
+		"--heartbeat-ms=25", // starts faster than the default, for 0.1 s more CPU per minute
 	})
 	return err
 }
@@ -160,7 +160,8 @@ func (c *ControlPlane) startPartOn(h Host, part string, args []string) (*Process
 	})
 }
 
-// waitReady waits for the API server and for what the controllers do first.
+// waitReady waits until the API server is ready and the controllers have created the default
+// ServiceAccount.
 func (c *ControlPlane) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -168,7 +169,7 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 		go func() {
 			select {
 			case <-p.Done():
-				cancel(fmt.Errorf("%s %w; end of its log:\n%s", p.Name(), errEnded, p.LogTail()))
+				cancel(fmt.Errorf("%s %w; log tail:\n%s", p.Name(), errEnded, p.LogTail()))
 			case <-ctx.Done():
 			}
 		}()
@@ -181,35 +182,36 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			return fmt.Errorf("%w; end of the API server's log:\n%s", err, c.apiServer.LogTail())
+			return fmt.Errorf("%w; API server log tail:\n%s", err, c.apiServer.LogTail())
 		}
 	}
 	return nil
 }
 
-// Name of the control plane.
+// Name returns the control plane's name.
 func (c *ControlPlane) Name() string { return c.options.Name }
 
-// Dir holds its files: NAME.log of each part, keys, kubeconfigs.
+// Dir returns the directory that contains the logs, keys and kubeconfigs.
 func (c *ControlPlane) Dir() string { return c.dir }
 
-// Subnet is the /24 of loopback addresses that is this control plane's own: .1 is the
-// API server, .11 and on are its nodes by default.
+// Subnet returns the control plane's /24 of loopback addresses. The API server uses .1, and nodes
+// start at .11 by default.
 func (c *ControlPlane) Subnet() netip.Prefix { return c.subnet.prefix }
 
-// APIServerAddress is where the API server listens.
+// APIServerAddress returns the address on which the API server listens.
 func (c *ControlPlane) APIServerAddress() netip.AddrPort {
 	return netip.AddrPortFrom(c.subnet.host(1), apiServerPort)
 }
 
-// Kubeconfig is the path of a kubeconfig of user admin in group system:masters. It
-// carries its keys in it.
+// Kubeconfig returns the path of a self-contained kubeconfig for the user admin in the group
+// system:masters.
 func (c *ControlPlane) Kubeconfig() string { return c.path("kubeconfig") }
 
-// RESTConfig is the same for this process: a copy, without a rate limit.
+// RESTConfig returns a copy of the administrator's client configuration, with rate limiting
+// disabled.
 func (c *ControlPlane) RESTConfig() *rest.Config { return rest.CopyConfig(c.config) }
 
-// Processes are those that run now, to look at what they cost.
+// Processes returns the control plane's running processes.
 func (c *ControlPlane) Processes() []*Process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,21 +224,21 @@ func (c *ControlPlane) Processes() []*Process {
 	return all
 }
 
-// APIServer is its process, to watch over it.
+// APIServer returns the API server process.
 func (c *ControlPlane) APIServer() *Process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.apiServer
 }
 
-// StopAPIServer kills the API server: its connections break, etcd keeps the objects.
+// StopAPIServer kills the API server, which breaks its connections. etcd keeps running.
 func (c *ControlPlane) StopAPIServer(context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.apiServer.Kill()
 }
 
-// StartAPIServer starts it again at the same address and waits until it is ready.
+// StartAPIServer starts the stopped API server at the same address and waits until it is ready.
 func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,7 +250,7 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 	return c.waitReady(ctx)
 }
 
-// Stop kills everything and removes the directory if Start made it.
+// Stop kills all processes and removes the directory if it is temporary.
 func (c *ControlPlane) Stop(context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

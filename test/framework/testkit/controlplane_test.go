@@ -12,10 +12,10 @@ import (
 func TestStartSaysWhatIsWrong(t *testing.T) {
 	_, err := testkit.Start(t.Context(), testkit.Options{KubeBinary: filepath.Join(t.TempDir(), "kube")})
 	if !errors.Is(err, testkit.ErrNoKubeBinary) {
-		t.Errorf("without a binary: %v", err)
+		t.Errorf("missing binary: got %v, want ErrNoKubeBinary", err)
 	}
 	_, err = testkit.Start(t.Context(), testkit.Options{APIServerFlags: []string{"--no-such-flag"}})
 	if err == nil || !strings.Contains(err.Error(), "unknown flag: --no-such-flag") {
-		t.Errorf("with a wrong flag: %v", err)
+		t.Errorf("got %v, want an error that names the unknown flag", err)
 	}
 }

@@ -2,13 +2,10 @@ package testkit
 
 import "syscall"
 
-// procAttr has the kernel kill the child when its parent ends.
+// procAttr makes the kernel kill the child when its parent exits, even by SIGKILL.
 //
-// Why this and not a pipe whose end the child watches: it works for every program
-// without its help, and for a child that is paused (SIGSTOP), as tests do to proxies;
-// a paused process would never read the pipe's end. The signal comes from the kernel,
-// also when the parent is killed with SIGKILL. Its trap is that "parent" means the
-// thread that forked, see start.
+// Unlike watching a pipe, this needs no cooperation from the child and works when a test has paused
+// the child with SIGSTOP. The kernel treats the forking thread as the parent; see start.
 func procAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -4,6 +4,6 @@ package testkit
 
 import "syscall"
 
-// procAttr: only Linux has a parent death signal; elsewhere a killed parent leaves
-// its children.
+// procAttr only sets the process group. Without Linux's parent death signal, children outlive a
+// killed parent.
 func procAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

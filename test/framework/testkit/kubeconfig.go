@@ -12,12 +12,12 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// tokenLife is how long a ServiceAccount's token is valid.
+// tokenValidity is the lifetime of ServiceAccount tokens.
 const tokenLife = 24 * time.Hour
 
 const mastersGroup = "system:masters"
 
-// writeKeys makes all keys and certificates and writes the files that the parts read.
+// writeKeys generates and writes the keys, certificates, kubeconfigs and audit policy.
 func (c *ControlPlane) writeKeys() error {
 	var err error
 	if c.ca, err = newAuthority(); err != nil {
@@ -42,7 +42,7 @@ func (c *ControlPlane) writeKeys() error {
 			return err
 		}
 	}
-	// Parts have names of their own, so that the audit log tells who wrote what.
+	// Each component has its own user, so that the audit log can attribute writes.
 	for file, user := range map[string]string{
 		c.Kubeconfig():                   "admin",
 		c.path("controllers.kubeconfig"): "kube-controllers",
@@ -55,8 +55,8 @@ func (c *ControlPlane) writeKeys() error {
 	return c.loadConfig()
 }
 
-// UserKubeconfig writes a kubeconfig with a client certificate of a user and returns
-// its path. Group system:masters may do everything; others have what RBAC gives them.
+// UserKubeconfig writes a kubeconfig with a client certificate for the given user and groups, and
+// returns its path.
 func (c *ControlPlane) UserKubeconfig(user string, groups ...string) (string, error) {
 	f, err := c.newKubeconfigFile("user-*.kubeconfig")
 	if err != nil {
@@ -72,7 +72,7 @@ func (c *ControlPlane) ServiceAccountKubeconfig(ctx context.Context, namespace, 
 	request := &authentication.TokenRequest{Spec: authentication.TokenRequestSpec{ExpirationSeconds: &seconds}}
 	path := "/api/v1/namespaces/" + namespace + "/serviceaccounts/" + name + "/token"
 	if err := c.call(ctx, http.MethodPost, path, request, request); err != nil {
-		return "", fmt.Errorf("requesting token of service account %s/%s: %w", namespace, name, err)
+		return "", fmt.Errorf("requesting a token for ServiceAccount %s/%s: %w", namespace, name, err)
 	}
 	f, err := c.newKubeconfigFile("serviceaccount-*.kubeconfig")
 	if err != nil {

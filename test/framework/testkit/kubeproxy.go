@@ -15,26 +15,30 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// proxyTimeout is how long kube-proxy may take to write its first rules. It takes 0.3 s.
+// proxyTimeout limits the wait for kube-proxy's first sync, which typically takes 0.3 s.
 const proxyTimeout = 60 * time.Second
 
-// kubeProxyUser has the rights of kube-proxy, by RBAC's own bootstrap policy.
+// kubeProxyUser gets kube-proxy's permissions from the default RBAC policy.
 const kubeProxyUser = "system:kube-proxy"
 
-// KubeProxy is the real kube-proxy of one node, in nftables mode.
+// KubeProxy configures a real kube-proxy in nftables mode for one node.
 type KubeProxy struct {
-	// Node is the name of its Node, which exists, with an address of Host as its first InternalIP.
+	// Node is the name of an existing Node whose first InternalIP is an address of Host.
 	Node string
-	// Host is a network namespace of the node's own, from which the API server can be reached at its own address. It forwards packets.
+	// Host is the node's network namespace. It must have IP forwarding enabled and be able to reach
+	// the API server's address.
 	Host Host
-	// ClusterCIDRs are where the cluster's Pods are, one a family at most; none: the cluster has no Pods.
+	// ClusterCIDRs are the Pod CIDRs, at most one per IP family. Leave it empty for a cluster without
+	// Pods.
 	ClusterCIDRs []netip.Prefix
-	// MinSyncPeriod is the time from one writing of its rules to the next. Default: kube-proxy's own, a second.
+	// MinSyncPeriod is the minimum interval between rule updates. It defaults to one second, as in
+	// kube-proxy.
 	MinSyncPeriod time.Duration
 }
 
-// StartKubeProxy starts it, and waits until it has written its rules. It ends with its Node, and with this process; its rules stay
-// in the namespace. It needs root, and nft on the PATH.
+// StartKubeProxy starts kube-proxy and waits for its first sync. kube-proxy exits when its Node is
+// deleted or this process exits, and leaves its rules in the namespace. It requires root, and nft
+// in PATH.
 func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Process, error) {
 	kubeconfig, err := c.UserKubeconfig(kubeProxyUser)
 	if err != nil {
@@ -61,12 +65,13 @@ func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Proces
 		return request(ctx, answers, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/healthz", kubeProxyPort), nil, nil)
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("starting kube-proxy of node %s: %w; end of its log:\n%s", k.Node, err, p.LogTail()), p.Kill())
+		return nil, errors.Join(fmt.Errorf("starting kube-proxy on node %s: %w; log tail:\n%s", k.Node, err, p.LogTail()), p.Kill())
 	}
 	return p, nil
 }
 
-// writeKubeProxyConfig writes its configuration, and returns the file: no flag sets the period of this mode.
+// writeKubeProxyConfig writes a configuration file and returns its path. A file is needed because
+// no flag sets the nftables minSyncPeriod.
 func (c *ControlPlane) writeKubeProxyConfig(k KubeProxy, kubeconfig string) (string, error) {
 	cidrs := []string{}
 	for _, p := range k.ClusterCIDRs {
@@ -81,7 +86,7 @@ func (c *ControlPlane) writeKubeProxyConfig(k KubeProxy, kubeconfig string) (str
 		"nodePortAddresses":  []string{"primary"},
 		"nftables":           map[string]any{"minSyncPeriod": cmp.Or(k.MinSyncPeriod, time.Second).String()},
 		"healthzBindAddress": fmt.Sprintf("0.0.0.0:%d", kubeProxyPort),
-		// The tables of connections are the host's: their sizes and times stay as they are.
+		// Zero values keep kube-proxy from changing the host's conntrack limits and timeouts.
 		"conntrack": map[string]any{"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
 	}
 	if len(cidrs) > 0 {
@@ -89,7 +94,7 @@ func (c *ControlPlane) writeKubeProxyConfig(k KubeProxy, kubeconfig string) (str
 	}
 	text, err := json.Marshal(config)
 	if err != nil {
-		return "", fmt.Errorf("writing the configuration of kube-proxy of node %s: %w", k.Node, err)
+		return "", fmt.Errorf("encoding the kube-proxy configuration for node %s: %w", k.Node, err)
 	}
 	path := c.path("kube-proxy-" + k.Node + ".json")
 	return path, os.WriteFile(path, text, 0o600)

@@ -18,8 +18,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Create creates the objects of all files in files' root. It returns when the kinds of each CustomResourceDefinition among them are found by
-// discovery too, which is after the definition says Established: until then a client that maps kinds is refused.
+// Create creates the objects in all top-level files, and waits until any CRDs among them appear in
+// discovery. Waiting for the Established condition is not enough, because REST mapping fails until
+// discovery catches up.
 func Create(ctx context.Context, cfg *rest.Config, files fs.FS) error {
 	objects, err := readManifests(files)
 	if err != nil {
@@ -65,7 +66,7 @@ func readManifests(files fs.FS) ([]*unstructured.Unstructured, error) {
 	return out, nil
 }
 
-// servedBy are the kinds that a CustomResourceDefinition has served, one for each version.
+// servedKinds returns a GroupVersionKind for each served version of a CRD.
 func servedBy(definition *unstructured.Unstructured) []schema.GroupVersionKind {
 	group, _, _ := unstructured.NestedString(definition.Object, "spec", "group")
 	kind, _, _ := unstructured.NestedString(definition.Object, "spec", "names", "kind")

@@ -19,11 +19,11 @@ const (
 	kubeProxyPort       = 10256
 )
 
-// Answer is what a hollow Pod says, as JSON, to every HTTP request. GET /hold answers
-// with one such line (status 101) and then sends back every byte until either side
-// ends; GET /stream?every=100ms sends a line again and again.
+// Response is the JSON body that a hollow Pod returns for every HTTP request. GET /hold returns
+// status 101 and one Response line, and then echoes data until either side closes. GET
+// /stream?every=100ms returns one Response line per interval.
 type Answer struct {
-	Cluster   string `json:"cluster"` // Options.Name
+	Cluster   string `json:"cluster"` // the control plane's Options.Name
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
 	PodIP     string `json:"podIP"`
@@ -36,12 +36,13 @@ type Answer struct {
 	Path   string `json:"path"`
 }
 
-// StartNodes starts hollow nodes, once a control plane, and waits until all are Ready.
+// StartNodes starts hollow nodes and waits until all are Ready. It can be called only once per
+// control plane.
 func (c *ControlPlane) StartNodes(ctx context.Context, specs []NodeSpec) (*Process, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hollow != nil {
-		return nil, fmt.Errorf("control plane %s has its nodes already", c.Name())
+		return nil, fmt.Errorf("nodes of control plane %s are already started", c.Name())
 	}
 	nodes, err := c.withAddresses(specs)
 	if err != nil {
@@ -65,13 +66,13 @@ func (c *ControlPlane) StartNodes(ctx context.Context, specs []NodeSpec) (*Proce
 	ctx, cancel := context.WithTimeoutCause(ctx, nodeTimeout, fmt.Errorf("not ready after %s", nodeTimeout))
 	defer cancel()
 	if err := c.waitNodes(ctx, p, nodes); err != nil {
-		return nil, errors.Join(fmt.Errorf("starting nodes of %s: %w; end of their log:\n%s", c.Name(), err, p.LogTail()), p.Kill())
+		return nil, errors.Join(fmt.Errorf("starting the nodes of %s: %w; log tail:\n%s", c.Name(), err, p.LogTail()), p.Kill())
 	}
 	c.hollow, c.nodes = p, nodes
 	return p, nil
 }
 
-// Nodes are those that StartNodes started, with their addresses.
+// Nodes returns the nodes started by StartNodes, with their addresses filled in.
 func (c *ControlPlane) Nodes() []NodeSpec {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +81,7 @@ func (c *ControlPlane) Nodes() []NodeSpec {
 
 func (c *ControlPlane) withAddresses(specs []NodeSpec) ([]NodeSpec, error) {
 	if firstNodeHost+len(specs)-1 > lastNodeHost {
-		return nil, fmt.Errorf("%d nodes: at most %d have addresses", len(specs), lastNodeHost-firstNodeHost+1)
+		return nil, fmt.Errorf("got %d nodes, but at most %d are supported", len(specs), lastNodeHost-firstNodeHost+1)
 	}
 	nodes := make([]NodeSpec, len(specs))
 	for i, n := range specs {
@@ -92,7 +93,7 @@ func (c *ControlPlane) withAddresses(specs []NodeSpec) ([]NodeSpec, error) {
 	return nodes, nil
 }
 
-// dialFrom dials from a host; nil: from this one.
+// dialFrom returns a function that dials from h, or from the host network if h is nil.
 func dialFrom(h Host) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		d := net.Dialer{}
@@ -103,7 +104,7 @@ func dialFrom(h Host) func(ctx context.Context, network, address string) (net.Co
 	}
 }
 
-// waitNodes waits for the Ready condition and for an answer of the node's kube-proxy.
+// waitNodes waits until each node is Ready and its kube-proxy health endpoint responds.
 func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSpec) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -126,7 +127,7 @@ func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSp
 					return request(ctx, answers, http.MethodGet, "http://"+netip.AddrPortFrom(n.Address, kubeProxyPort).String()+"/healthz", nil, nil)
 				}
 			}
-			return errors.New("it is not Ready")
+			return errors.New("node is not Ready")
 		})
 		if err != nil {
 			return err
@@ -135,19 +136,18 @@ func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSp
 	return nil
 }
 
-// KillNode tells a hollow node to die: its listening sockets close and its heartbeats
-// stop, open connections live on. It returns when the API server knows, which is a few
-// milliseconds before the sockets are closed.
+// KillNode simulates a node failure. The node closes its listeners and stops its heartbeats but
+// keeps established connections. The listeners close a few milliseconds after KillNode returns.
 func (c *ControlPlane) KillNode(ctx context.Context, name string) error {
 	return c.annotateNode(ctx, name, "dead")
 }
 
-// ReviveNode lets it come back.
+// ReviveNode undoes KillNode.
 func (c *ControlPlane) ReviveNode(ctx context.Context, name string) error {
 	return c.annotateNode(ctx, name, nil)
 }
 
-// annotateNode sets the state, or removes it where state is nil.
+// annotateNode sets a Node's state annotation, or removes it if state is nil.
 func (c *ControlPlane) annotateNode(ctx context.Context, name string, state any) error {
 	patch := map[string]any{"metadata": map[string]any{"annotations": map[string]any{nodeStateAnnotation: state}}}
 	if err := c.call(ctx, http.MethodPatch, "/api/v1/nodes/"+name, patch, nil); err != nil {

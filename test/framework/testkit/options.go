@@ -5,46 +5,48 @@ import (
 	"time"
 )
 
-// readyTimeout is how long a control plane may take to start. It takes 2 to 3 s; on
-// a machine that is busy building, 30 s have been seen.
+// readyTimeout limits control plane startup, which typically takes 2 to 3 s but can take 30 s on a
+// busy machine.
 const readyTimeout = 3 * time.Minute
 
-// Options of a control plane. The zero value is good.
+// Options configures a control plane. The zero value is valid.
 type Options struct {
-	// Name in files, logs and the answers of hollow Pods. Default: kube.
+	// Name appears in file names, logs and the responses of hollow Pods. It defaults to "kube".
 	Name string
-	// Dir for data, keys, logs and kubeconfigs. Default: a new temporary directory,
-	// removed by Stop. A given one must be empty or absent, and stays.
+	// Dir is the directory for data, keys, logs and kubeconfigs. It must be empty or not exist, and
+	// is never removed. It defaults to a temporary directory that Stop removes.
 	Dir string
-	// Subnet, a /24 within 127.0.0.0/8. Default: a free one. See ControlPlane.Subnet.
+	// Subnet is a /24 within 127.0.0.0/8. It defaults to a random free one. See ControlPlane.Subnet.
 	Subnet netip.Prefix
 	// KubeBinary is the path of the kube binary; see KubeBinary for the default.
 	KubeBinary string
-	// NodesHost runs the nodes; the API server must be reachable from there at its own address. Default: this host.
+	// NodesHost is the network namespace for the nodes, which must be able to reach the API server's
+	// address. Nil selects the host network.
 	NodesHost Host
-	// Audit writes one line a write request to ControlPlane.AuditLog.
+	// Audit logs every write request to ControlPlane.AuditLog.
 	Audit bool
-	// DualStack gives Services and Pods IPv6 addresses too, for nodes that have them.
+	// DualStack enables IPv6 for Services, and for Pods on nodes that have an IPv6 address.
 	DualStack bool
-	// PriorityAndFairness and Quota (ResourceQuota and LimitRanger, with the controller
-	// that counts) cost CPU and memory, and are for the tests of fair shares.
+	// PriorityAndFairness enables API Priority and Fairness. Quota enables the ResourceQuota and
+	// LimitRanger admission plugins and the quota controller. Both are off by default to save CPU and
+	// memory.
 	PriorityAndFairness bool
 	Quota               bool
-	// PodSecurity has the API server refuse Pods that their namespace's labels pod-security.kubernetes.io/… forbid.
+	// PodSecurity enables the PodSecurity admission plugin.
 	PodSecurity bool
-	// APIServerFlags come after our own, and win over them.
+	// APIServerFlags are additional kube-apiserver flags. They override the defaults.
 	APIServerFlags []string
-	// ControllerFlags likewise, for `kube controllers`.
+	// ControllerFlags are additional flags for `kube controllers`. They override the defaults.
 	ControllerFlags []string
 }
 
-// NodeSpec is one hollow node.
+// NodeSpec describes a hollow (simulated) node.
 type NodeSpec struct {
 	Name string
-	// Address is a loopback address that nobody else uses, or one that the nodes' host has. Default: the next one of
-	// the control plane's subnet, from .11.
+	// Address is an unused loopback address or an address of Options.NodesHost. By default, nodes are
+	// numbered from .11 in the control plane's subnet.
 	Address netip.Addr
-	// Address6 is its IPv6 address, for a control plane that is DualStack. Default: none.
+	// Address6 is an optional IPv6 address. It requires Options.DualStack.
 	Address6 netip.Addr
 	// Zone becomes the label topology.kubernetes.io/zone, if not empty.
 	Zone string

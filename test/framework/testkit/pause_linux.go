@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// stopped tells whether every thread of a process is stopped. SIGSTOP is taken by one
-// thread, which stops the others; while that one waits for a processor, the others run on.
+// checkStopped returns an error unless every thread of a process is stopped. SIGSTOP is delivered
+// to one thread, and the others keep running until that thread is scheduled.
 func stopped(pid int) error {
 	files, err := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task", "*", "stat"))
 	if err != nil {
@@ -18,9 +18,9 @@ func stopped(pid int) error {
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err != nil {
-			continue // the thread ended meanwhile
+			continue // The thread has exited.
 		}
-		// After the command's name, which may hold anything, comes the state.
+		// The state follows the parenthesized command name, which can contain any character.
 		if _, rest, _ := strings.Cut(string(text[strings.LastIndexByte(string(text), ')')+1:]), " "); !strings.HasPrefix(rest, "T") {
 			return fmt.Errorf("thread %s has state %.1s", filepath.Base(filepath.Dir(f)), rest)
 		}

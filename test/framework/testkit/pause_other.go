@@ -2,5 +2,5 @@
 
 package testkit
 
-// stopped believes that the signal has been taken.
+// checkStopped assumes that SIGSTOP has taken effect, because this platform has no /proc to check.
 func stopped(int) error { return nil }

@@ -16,47 +16,49 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// tailBytes of a log go into errors.
+// tailBytes is the maximum number of log bytes included in an error.
 const tailBytes = 4 << 10
 
-// Command says what to run.
+// Command describes a program to run.
 type Command struct {
-	// Name in errors. Default: Path.
+	// Name identifies the process in errors. It defaults to Path.
 	Name string
 	Path string
 	Args []string
-	// Env is added to this process's own environment.
+	// Env is appended to the parent's environment.
 	Env []string
-	// Dir to run in. Default: this process's own.
+	// Dir is the working directory. It defaults to the parent's.
 	Dir string
-	// DropCapabilities are numbers of Linux capabilities that the command, and what it
-	// starts, can't have even as root. Only root may drop any.
+	// DropCapabilities lists Linux capabilities to remove from the command's bounding set. Setting it
+	// requires root.
 	DropCapabilities []uintptr
-	// Attributes changes how the kernel starts it: under another user, with capabilities. Default: as this process is.
+	// Attributes, if set, modifies the process attributes, for example to change the user or
+	// capabilities.
 	Attributes func(*syscall.SysProcAttr)
-	// Host to run on. Default: this one.
+	// Host is the network namespace to run in. Nil selects the host network.
 	Host Host
-	// Log is the file that stdout and stderr are appended to. Default: none.
+	// Log is the file to which stdout and stderr are appended. If it is empty, the output is
+	// discarded.
 	Log string
 }
 
-// Host is a place other than this process's own where processes run: a network namespace.
+// Host is a network namespace in which processes can run.
 type Host interface {
-	// Enter takes the calling thread, which must be locked, to the host.
+	// Enter moves the calling thread, which must be locked, into the namespace.
 	Enter() error
-	// Dial connects from there, as the dialer says. The address must be numeric.
+	// Dial uses d to connect from the namespace. The address must be numeric.
 	Dial(ctx context.Context, d net.Dialer, network, address string) (net.Conn, error)
 }
 
-// Process is a command that runs, ran, and may run again. It is safe for concurrent use.
+// Process is a child process that can be stopped and restarted. It is safe for concurrent use.
 type Process struct {
 	command Command
 
 	mu      sync.Mutex
-	current *run // the latest; never nil after StartProcess
+	current *run // the most recent run; never nil after StartProcess
 }
 
-// run is one life of a Process.
+// run is one execution of a Process.
 type run struct {
 	cmd  *exec.Cmd
 	done chan struct{}
@@ -76,12 +78,12 @@ func StartProcess(c Command) (*Process, error) {
 	return p, nil
 }
 
-// Start starts the command again after it ended. It is an error while it runs.
+// Start runs the command again. It returns an error if the process is still running.
 func (p *Process) Start() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current != nil && p.current.alive() {
-		return fmt.Errorf("starting %s: it runs already", p.command.Name)
+		return fmt.Errorf("starting %s: process is already running", p.command.Name)
 	}
 	r, err := start(p.command)
 	if err != nil {
@@ -104,15 +106,14 @@ func start(c Command) (*run, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer f.Close() // the child has its own
+		defer f.Close() // The child has its own copy of the descriptor.
 		cmd.Stdout, cmd.Stderr = f, f
 	}
 	r := &run{cmd: cmd, done: make(chan struct{})}
 	started := make(chan error, 1)
 	go func() {
-		// The kernel sends the parent death signal when the thread that forked ends,
-		// and Go ends and moves threads at will. So this goroutine keeps its thread
-		// until the child is gone; then the thread ends with it.
+		// The kernel sends the parent death signal when the forking thread exits. Lock the thread so
+		// that it lives until the child has exited.
 		runtime.LockOSThread()
 		err := dropCapabilities(c.DropCapabilities)
 		if err == nil && c.Host != nil {
@@ -149,38 +150,39 @@ func (p *Process) latest() *run {
 	return p.current
 }
 
-// Command is what it runs.
+// Command returns the command that the process runs.
 func (p *Process) Command() Command { return p.command }
 
-// Name is what errors call it.
+// Name returns the name that identifies the process in errors.
 func (p *Process) Name() string { return p.command.Name }
 
-// PID of the present run, or of the last one.
+// PID returns the process ID of the most recent run.
 func (p *Process) PID() int { return p.latest().cmd.Process.Pid }
 
-// Running tells whether it runs; a paused process runs.
+// Running reports whether the process is alive. A paused process counts as running.
 func (p *Process) Running() bool { return p.latest().alive() }
 
-// Done is closed when the present run ends. After Start it is another channel.
+// Done returns a channel that is closed when the process exits. Each Start creates a new channel.
 func (p *Process) Done() <-chan struct{} { return p.latest().done }
 
-// Signal sends a signal to the present run; os.ErrProcessDone if it has ended.
+// Signal sends a signal to the process. The error wraps os.ErrProcessDone if the process has
+// exited.
 func (p *Process) Signal(s os.Signal) error {
 	r := p.latest()
 	if !r.alive() {
-		return fmt.Errorf("signalling %s: %w", p.command.Name, os.ErrProcessDone)
+		return fmt.Errorf("signaling %s: %w", p.command.Name, os.ErrProcessDone)
 	}
 	if err := r.cmd.Process.Signal(s); err != nil {
-		return fmt.Errorf("signalling %s: %w", p.command.Name, err)
+		return fmt.Errorf("signaling %s: %w", p.command.Name, err)
 	}
 	return nil
 }
 
-// pauseTimeout is how long a process may take to stop; a busy machine needs a moment.
+// pauseTimeout limits the wait for SIGSTOP to take effect on a busy machine.
 const pauseTimeout = 10 * time.Second
 
-// Pause stops it with SIGSTOP and returns when it has stopped: its sockets stay open
-// and nobody answers.
+// Pause sends SIGSTOP and waits until the process has stopped. Its sockets stay open but are
+// unresponsive.
 func (p *Process) Pause() error {
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -190,29 +192,29 @@ func (p *Process) Pause() error {
 	return poll.Until(ctx, time.Millisecond, p.command.Name+" to stop", func(context.Context) error { return stopped(p.PID()) })
 }
 
-// Resume ends a Pause.
+// Resume continues a paused process.
 func (p *Process) Resume() error { return p.Signal(syscall.SIGCONT) }
 
-// Wait waits until it ends and returns how: nil for exit status 0, else an error with
-// the end of its log. If ctx ends first, that is the error.
+// Wait waits for the process to exit or ctx to end. It returns nil for exit status 0. For any other
+// status, the error includes the tail of the log.
 func (p *Process) Wait(ctx context.Context) error {
 	r := p.latest()
 	select {
 	case <-r.done:
 		return p.describe(r.err)
 	case <-ctx.Done():
-		return fmt.Errorf("waiting for %s to end: %w", p.command.Name, ctx.Err())
+		return fmt.Errorf("waiting for %s to exit: %w", p.command.Name, ctx.Err())
 	}
 }
 
-// Stop asks it to end (SIGTERM, and SIGCONT in case it is paused) and kills it if it
-// still runs when ctx ends. It returns nil once it has ended, in whatever way.
+// Stop sends SIGTERM, and SIGCONT in case the process is paused. It kills the process if ctx ends
+// first. It returns nil once the process has exited, regardless of the exit status.
 func (p *Process) Stop(ctx context.Context) error {
 	r := p.latest()
 	if err := p.end(syscall.SIGTERM); err != nil {
 		return err
 	}
-	_ = r.cmd.Process.Signal(syscall.SIGCONT) // it may be gone by now
+	_ = r.cmd.Process.Signal(syscall.SIGCONT) // The process may already have exited.
 	select {
 	case <-r.done:
 		return nil
@@ -221,7 +223,7 @@ func (p *Process) Stop(ctx context.Context) error {
 	}
 }
 
-// Kill ends it with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() error {
 	r := p.latest()
 	if err := p.end(syscall.SIGKILL); err != nil {
@@ -238,7 +240,7 @@ func (p *Process) end(s os.Signal) error {
 	return nil
 }
 
-// Restart is Stop and Start.
+// Restart calls Stop and then Start.
 func (p *Process) Restart(ctx context.Context) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
@@ -246,7 +248,7 @@ func (p *Process) Restart(ctx context.Context) error {
 	return p.Start()
 }
 
-// LogTail returns the end of its log file, for error messages.
+// LogTail returns the end of the process's log file for use in error messages.
 func (p *Process) LogTail() string {
 	if p.command.Log == "" {
 		return ""
@@ -262,7 +264,7 @@ func (p *Process) LogTail() string {
 	}
 	from := max(0, size-tailBytes)
 	buf := make([]byte, size-from)
-	n, _ := f.ReadAt(buf, from) // what could be read is what can be shown
+	n, _ := f.ReadAt(buf, from) // A partial read is still useful.
 	text := string(buf[:n])
 	if _, rest, cut := strings.Cut(text, "\n"); cut && from > 0 {
 		text = rest
@@ -270,13 +272,13 @@ func (p *Process) LogTail() string {
 	return text
 }
 
-// describe adds the process's name and the end of its log to how it ended.
+// describe adds the process's name and log tail to an exit error.
 func (p *Process) describe(err error) error {
 	if err == nil {
 		return nil
 	}
 	if tail := p.LogTail(); tail != "" {
-		return fmt.Errorf("%s: %w; end of %s:\n%s", p.command.Name, err, p.command.Log, tail)
+		return fmt.Errorf("%s: %w; tail of %s:\n%s", p.command.Name, err, p.command.Log, tail)
 	}
 	return fmt.Errorf("%s: %w", p.command.Name, err)
 }

@@ -18,14 +18,14 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-// parentEnv makes the test binary play a parent that starts a child and is then killed.
-const parentEnv = "TESTKIT_PLAY_PARENT"
+// parentEnv makes the test binary start a child process and then wait to be killed.
+const parentEnv = "TESTKIT_RUN_AS_PARENT"
 
 func TestMain(m *testing.M) {
 	if log := os.Getenv(parentEnv); log != "" {
 		playParent(log)
 	}
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains that nobody did
+	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 	os.Exit(m.Run())
 }
 
@@ -62,21 +62,21 @@ func TestWaitReturnsTheEndOfTheLog(t *testing.T) {
 	err := p.Wait(t.Context())
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 3 || !strings.Contains(err.Error(), "no such luck") {
-		t.Fatalf("got %v", err)
+		t.Fatalf("got %v, want exit status 3 and the log tail", err)
 	}
 	if p.Running() {
-		t.Error("it still runs")
+		t.Error("process is still running")
 	}
 	if err := p.Signal(syscall.SIGTERM); !errors.Is(err, os.ErrProcessDone) {
-		t.Errorf("signal after the end: %v", err)
+		t.Errorf("Signal after exit: got %v, want os.ErrProcessDone", err)
 	}
 }
 
 func TestStopKillsWhatIgnoresSIGTERM(t *testing.T) {
 	p := startShell(t, "trap '' TERM; echo up; while :; do sleep 0.01; done")
-	poll.Eventually(t, 10*time.Second, "the trap", func(context.Context) error {
+	poll.Eventually(t, 10*time.Second, "the shell to ignore SIGTERM", func(context.Context) error {
 		if !strings.Contains(p.LogTail(), "up") {
-			return errors.New("not set")
+			return errors.New("trap is not installed yet")
 		}
 		return nil
 	})
@@ -86,7 +86,7 @@ func TestStopKillsWhatIgnoresSIGTERM(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p.Running() {
-		t.Error("it still runs")
+		t.Error("process is still running")
 	}
 }
 
@@ -95,7 +95,7 @@ func TestStopReachesAPausedProcess(t *testing.T) {
 	if err := p.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, 10*time.Second, "the pause", func(context.Context) error {
+	poll.Eventually(t, 10*time.Second, "the process to pause", func(context.Context) error {
 		if s := state(p.PID()); s != "T" {
 			return fmt.Errorf("state %s", s)
 		}
@@ -112,26 +112,26 @@ func TestRestartIsANewRunWithTheSameLog(t *testing.T) {
 	p := startShell(t, "echo run; exec sleep 600")
 	first := p.PID()
 	if err := p.Start(); err == nil {
-		t.Error("started twice")
+		t.Error("Start succeeded for a running process")
 	}
 	poll.Eventually(t, 10*time.Second, "the first line", func(context.Context) error { return logLines(p, 1) })
 	if err := p.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if p.PID() == first || !p.Running() {
-		t.Error("no new run")
+		t.Error("Restart did not start a new process")
 	}
 	poll.Eventually(t, 10*time.Second, "the second line", func(context.Context) error { return logLines(p, 2) })
 }
 
 func logLines(p *Process, want int) error {
 	if n := strings.Count(p.LogTail(), "run\n"); n != want {
-		return fmt.Errorf("%d lines", n)
+		return fmt.Errorf("got %d log lines, want %d", n, want)
 	}
 	return nil
 }
 
-// The child is paused, so nothing but the kernel can end it.
+// The child is paused, so it cannot notice the parent's death and exit by itself.
 func TestChildDiesWithAKilledParent(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
@@ -151,13 +151,13 @@ func TestChildDiesWithAKilledParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := state(child); s == "" || s == "Z" {
-		t.Fatalf("child %d does not run", child)
+		t.Fatalf("child %d is not running", child)
 	}
 	if err := parent.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = parent.Wait() // "signal: killed", as wanted
-	poll.Eventually(t, 10*time.Second, "the child's end", func(context.Context) error {
+	_ = parent.Wait() // The expected error is "signal: killed".
+	poll.Eventually(t, 10*time.Second, "the child to exit", func(context.Context) error {
 		if s := state(child); s != "" && s != "Z" {
 			return fmt.Errorf("state %s", s)
 		}
@@ -165,7 +165,7 @@ func TestChildDiesWithAKilledParent(t *testing.T) {
 	})
 }
 
-// state is the process's letter in /proc, "" if it is gone.
+// state returns a process's state letter from /proc, or "" if the process does not exist.
 func state(pid int) string {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -9,9 +9,8 @@ import (
 	"net/http"
 )
 
-// call asks the API server as admin. The few requests of this package are too few for
-// a client library, which would want a logger and a scheme. A PATCH is a merge patch.
-// in and out may be nil.
+// call sends a JSON request to the API server as the administrator. PATCH uses a merge patch, and
+// in and out can be nil. Plain HTTP avoids setting up a scheme and a logger for these few requests.
 func (c *ControlPlane) call(ctx context.Context, method, path string, in, out any) error {
 	return request(ctx, c.http, method, c.config.Host+path, in, out)
 }
@@ -35,7 +34,7 @@ func request(ctx context.Context, client *http.Client, method, url string, in, o
 	}
 	res, err := client.Do(req)
 	if err != nil {
-		return err // it names method and URL
+		return err // The error already includes the method and URL.
 	}
 	defer res.Body.Close()
 	answer, err := io.ReadAll(res.Body)

@@ -16,42 +16,45 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// Copy is what a control plane held at one moment. It lies in the control plane's directory, and goes with that.
+// Snapshot is a copy of a control plane's etcd data. It is stored in the control plane's directory
+// and removed with it.
 type Copy struct{ dir string }
 
-// SaveCopy copies all objects while the control plane runs; etcd stands still meanwhile.
+// SaveSnapshot copies the data of a running control plane. etcd is paused during the copy.
 func (c *ControlPlane) SaveCopy() (_ Copy, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	dir, err := os.MkdirTemp(c.dir, "copy-")
 	if err != nil {
-		return Copy{}, fmt.Errorf("saving a copy of %s: %w", c.options.Name, err)
+		return Copy{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
 	}
 	if err := c.etcd.Pause(); err != nil {
-		return Copy{}, fmt.Errorf("saving a copy of %s: %w", c.options.Name, err)
+		return Copy{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
 	}
-	// It reads as if etcd had been killed now, which etcd is made for.
+	// The copy is crash-consistent, so etcd can recover from it.
 	err = copyData(dir, c.path("etcd"))
 	if err := errors.Join(err, c.etcd.Resume()); err != nil {
-		return Copy{}, fmt.Errorf("saving a copy of %s: %w", c.options.Name, err)
+		return Copy{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
 	}
 	return Copy{dir}, nil
 }
 
-// Restore starts the control plane anew from a copy that it saved, at the same addresses and with the same keys, and
-// waits until it is ready. First it raises etcd's revision by bump, as a careful operator has it done, so that
-// watches and lists don't meet versions that meant something else. Nodes are left as they are.
+// Restore restarts the control plane from a snapshot, with the same addresses and keys, and waits
+// until it is ready. It raises the etcd revision by bump, as recommended for restores, so that
+// resource versions are not reused. It does not restart the nodes.
 func (c *ControlPlane) Restore(ctx context.Context, from Copy, bump int) error {
-	return c.anew(ctx, "restoring a copy of", func() error { return copyData(c.path("etcd"), from.dir) }, bump)
+	return c.anew(ctx, "restoring a snapshot of", func() error { return copyData(c.path("etcd"), from.dir) }, bump)
 }
 
-// Empty starts the control plane anew without any object, at the same addresses and with the same keys: another
-// cluster. It waits until it is ready. The tokens of ServiceAccounts are not good any more. Nodes are left as they are.
+// Wipe restarts the control plane with an empty etcd and waits until it is ready. This simulates a
+// new cluster with the same addresses and keys. Existing ServiceAccount tokens become invalid. It
+// does not restart the nodes.
 func (c *ControlPlane) Empty(ctx context.Context) error {
-	return c.anew(ctx, "emptying", func() error { return nil }, 0)
+	return c.anew(ctx, "wiping", func() error { return nil }, 0)
 }
 
-// anew stops all, has the data made, and starts all.
+// restartWithData stops the control plane, deletes the etcd data, calls writeData and starts the
+// control plane again.
 func (c *ControlPlane) anew(ctx context.Context, doing string, data func() error, bump int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,10 +77,10 @@ func (c *ControlPlane) anew(ctx context.Context, doing string, data func() error
 	return nil
 }
 
-// bump raises etcd's revision by n.
+// bumpRevision raises the etcd revision by n.
 func (c *ControlPlane) bump(ctx context.Context, n int) error {
 	put := func(ctx context.Context) error {
-		body := bytes.NewReader([]byte(`{"key":"YnVtcA==","value":""}`)) // "bump", which is no API server's
+		body := bytes.NewReader([]byte(`{"key":"YnVtcA==","value":""}`)) // The key is "bump", which the API server does not use.
 		q, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url("http", etcdPort)+"/v3/kv/put", body)
 		if err != nil {
 			return err
@@ -95,7 +98,7 @@ func (c *ControlPlane) bump(ctx context.Context, n int) error {
 	}
 	for i := range n {
 		err := error(nil)
-		if i == 0 { // It has just been started.
+		if i == 0 { // etcd may still be starting.
 			err = poll.Until(ctx, 20*time.Millisecond, "etcd", put)
 		} else {
 			err = put(ctx)
@@ -107,7 +110,7 @@ func (c *ControlPlane) bump(ctx context.Context, n int) error {
 	return nil
 }
 
-// copyData copies a directory of etcd, which may not run meanwhile.
+// copyData copies an etcd data directory. etcd must be stopped or paused.
 func copyData(to, from string) error {
 	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -121,7 +124,7 @@ func copyData(to, from string) error {
 		case d.IsDir():
 			return os.MkdirAll(filepath.Join(to, rel), 0o700)
 		case strings.HasSuffix(rel, ".tmp"):
-			return nil // room for the next log, empty
+			return nil // Skip the empty preallocated WAL segment.
 		}
 		return copyFile(filepath.Join(to, rel), path)
 	})

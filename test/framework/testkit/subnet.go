@@ -19,17 +19,18 @@ const (
 	subnetAttempts = 100
 )
 
-// errTaken says that another control plane has this subnet.
-var errTaken = errors.New("subnet is taken")
+// errSubnetInUse indicates that another control plane or process uses the subnet.
+var errTaken = errors.New("subnet is in use")
 
-// subnet is a control plane's own /24 of loopback addresses. It is claimed by a
-// listening socket, which the kernel frees with this process.
+// subnet is a /24 of loopback addresses reserved for one control plane. The reservation is a
+// listening socket, so the kernel releases it when this process exits.
 type subnet struct {
 	prefix netip.Prefix
 	claim  net.Listener
 }
 
-// claimSubnet takes the wanted one, or a free one between 127.64.0.0 and 127.191.255.0.
+// claimSubnet reserves the requested subnet. Given the zero value, it picks a free one between
+// 127.64.0.0 and 127.191.255.0.
 func claimSubnet(wanted netip.Prefix) (*subnet, error) {
 	if wanted.IsValid() {
 		return tryClaim(wanted)
@@ -53,7 +54,7 @@ func tryClaim(p netip.Prefix) (*subnet, error) {
 		return nil, fmt.Errorf("subnet %s: %w (%w)", p, errTaken, err)
 	}
 	s.claim = l
-	// The claim is among those who know it; others may use the ports anyway.
+	// Unrelated programs ignore the reservation, so also check that the ports are free.
 	for _, port := range []uint16{apiServerPort, etcdPort, etcdPeerPort} {
 		l, err := net.Listen("tcp4", netip.AddrPortFrom(s.host(1), port).String())
 		if err != nil {
@@ -67,7 +68,7 @@ func tryClaim(p netip.Prefix) (*subnet, error) {
 
 func (s *subnet) release() { _ = s.claim.Close() }
 
-// host is the n-th address.
+// host returns the nth address of the subnet.
 func (s *subnet) host(n byte) netip.Addr {
 	a := s.prefix.Addr().As4()
 	a[3] = n

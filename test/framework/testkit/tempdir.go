@@ -13,14 +13,14 @@ const (
 	lockName   = "in-use"
 )
 
-// tempDir is a temporary directory that is locked by this process, so that those of
-// killed processes (an etcd leaves more than 100 MB) can be told and removed.
+// tempDir is a temporary directory that is locked while in use. Later runs use the lock to find and
+// remove the directories of killed processes, which hold over 100 MB of etcd data each.
 type tempDir struct {
 	path string
 	lock *os.File
 }
 
-// makeTempDir makes one under root, and removes what killed processes left there.
+// newTempDir removes stale directories under root and creates a new one.
 func makeTempDir(root, name string) (*tempDir, error) {
 	if err := sweep(root); err != nil {
 		return nil, fmt.Errorf("removing old temporary directories: %w", err)
@@ -29,7 +29,7 @@ func makeTempDir(root, name string) (*tempDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The lock is taken before it has its name: nobody sees it free.
+	// Lock the file before giving it its final name, so that sweep never sees it unlocked.
 	early := filepath.Join(path, lockName+".new")
 	lock, err := os.Create(early)
 	if err != nil {
@@ -45,7 +45,7 @@ func (d *tempDir) remove() error {
 	return errors.Join(os.RemoveAll(d.path), d.lock.Close())
 }
 
-// sweep removes directories whose lock nobody holds.
+// sweep removes the temporary directories that are not locked.
 func sweep(root string) error {
 	all, err := filepath.Glob(filepath.Join(root, tempPrefix+"*", lockName))
 	if err != nil {
@@ -55,7 +55,7 @@ func sweep(root string) error {
 	for _, name := range all {
 		f, err := os.Open(name)
 		if err != nil {
-			continue // somebody else's, or just removed
+			continue // The directory belongs to another user or was just removed.
 		}
 		if tryLock(f) == nil {
 			errs = append(errs, os.RemoveAll(filepath.Dir(name)))

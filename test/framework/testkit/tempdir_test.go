@@ -16,9 +16,9 @@ func TestTempDirOfAKilledProcessIsSwept(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(killed.path); err != nil {
-		t.Fatalf("swept while in use: %v", err)
+		t.Fatalf("directory was removed while in use: %v", err)
 	}
-	if err := killed.lock.Close(); err != nil { // what the kernel does for a killed process
+	if err := killed.lock.Close(); err != nil { // Simulate the death of the owning process.
 		t.Fatal(err)
 	}
 	next, err := makeTempDir(root, "c")
@@ -26,7 +26,7 @@ func TestTempDirOfAKilledProcessIsSwept(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(killed.path); !os.IsNotExist(err) {
-		t.Errorf("not swept: %v", err)
+		t.Errorf("stale directory was not removed: %v", err)
 	}
 	for _, d := range []*tempDir{living, next} {
 		if err := d.remove(); err != nil {
@@ -35,6 +35,6 @@ func TestTempDirOfAKilledProcessIsSwept(t *testing.T) {
 	}
 	left, err := os.ReadDir(root)
 	if err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("got entries %v and error %v, want an empty directory", left, err)
 	}
 }

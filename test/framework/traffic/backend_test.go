@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// backend answers as a hollow Pod does.
+// backend is an HTTP server that responds like a simulated Pod.
 type backend struct {
 	address netip.AddrPort
 	server  *http.Server
@@ -52,10 +52,10 @@ func newBackend(t *testing.T, who Identity) *backend {
 	return b
 }
 
-// close closes the listener and what the server knows of; held connections live on.
+// close stops the server. Hijacked long-lived connections stay open.
 func (b *backend) close() { _ = b.server.Close() }
 
-// cut ends the held connections and returns how many there were.
+// closeHeld closes the long-lived connections and returns their number.
 func (b *backend) cut() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -65,8 +65,8 @@ func (b *backend) cut() int {
 	return len(b.held)
 }
 
-// forward is a load balancer without retry and without health checks: it
-// hands each connection to the next backend, and hangs up if that one refuses.
+// forward starts a round-robin load balancer without retries or health checks. It closes the
+// client's connection if the chosen backend is down.
 func forward(t *testing.T, backends ...*backend) netip.AddrPort {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -6,10 +6,10 @@ import (
 	"net"
 )
 
-// Flow is a UDP flow: datagrams from one port of ours.
+// Flow is a UDP flow with a fixed source port.
 type Flow struct{ conn net.Conn }
 
-// Open opens a flow by this way. Nothing is sent yet.
+// OpenFlow opens a UDP flow on this route without sending anything.
 func (w *Way) Open(ctx context.Context) (*Flow, error) {
 	conn, err := w.dial()(ctx, "udp", w.Address.String())
 	if err != nil {
@@ -18,7 +18,7 @@ func (w *Way) Open(ctx context.Context) (*Flow, error) {
 	return &Flow{conn}, nil
 }
 
-// Ask sends one datagram, and waits for the one that answers it, within Timeout. It never tries again.
+// Request sends one datagram and waits up to Timeout for the matching reply. It does not retry.
 func (f *Flow) Ask(ctx context.Context, text string) (Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -37,11 +37,11 @@ func (f *Flow) Ask(ctx context.Context, text string) (Answer, error) {
 		}
 		a, err := parse(b[:n])
 		if err == nil && a.Path != text {
-			continue // the late answer to an earlier one
+			continue // Skip a late reply to an earlier datagram.
 		}
 		return a, err
 	}
 }
 
-// Close ends the flow on this side.
+// Close closes the flow's socket.
 func (f *Flow) Close() { f.conn.Close() }

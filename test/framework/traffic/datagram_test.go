@@ -36,12 +36,12 @@ func TestDatagramIsAnsweredByItsOwnAnswer(t *testing.T) {
 	for _, text := range []string{"one", "two"} {
 		a, err := f.Ask(t.Context(), text)
 		if err != nil || a.Path != text || a.Pod != "web-1" || client != "" && a.Client != client {
-			t.Errorf("%+v, %v", a, err)
+			t.Errorf("got %+v, %v, want web-1's reply to %q on the same flow", a, err, text)
 		}
 		client = a.Client
 	}
 	server.Close()
 	if _, err := f.Ask(t.Context(), "three"); KindOf(err) != FailureRefused {
-		t.Errorf("nobody listens: %v", err)
+		t.Errorf("after closing the server: got %v, want connection refused", err)
 	}
 }

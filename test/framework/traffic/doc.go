@@ -1,16 +1,11 @@
-// Package traffic turns a running load balancer into numbers that can prove it
-// wrong: paced requests and held connections go in, a Report with a Verdict
-// comes out.
+// Package traffic sends test traffic through a load balancer and reports failures. A Generator
+// sends requests at a fixed rate, each on a new TCP connection. Generator.Measure also holds
+// long-lived connections open around an event, and returns a Report for that time window.
 //
-//	Service ── Rate a second, its Ways in turn, one new TCP connection each ─▶ record
-//	        └─ Held connections, a ping a second each                        ─▶ loss
-//	records between two moments + who may answer ─▶ judge ─▶ Report ─▶ Verdict
+// The client is strict. It never retries, allows two seconds per request, and treats a response
+// from an unexpected Pod as a failure. A window also fails if the generator fell below its rate or
+// stalled, because it could then have missed an outage.
 //
-// It is a strict client: no retry, no connection used twice, two seconds for all
-// of it, and an answer from a Pod that may not answer is a failure. It is strict
-// with itself too: a window in which less was sent than promised, or nothing for
-// a while, has failed, since silence proves nothing.
-//
-// Answers are those of hollow nodes (hack/kube/hollow): JSON that names cluster,
-// namespace, Pod and node.
+// Backends must respond like the simulated Pods of hack/kube/hollow, with JSON that names the
+// cluster, namespace, Pod and node.
 package traffic

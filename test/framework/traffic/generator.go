@@ -7,50 +7,50 @@ import (
 	"time"
 )
 
-// spare is what is sent above Service.Rate, so that a busy machine still shows the rate.
+// rateHeadroom multiplies Service.Rate, so that a busy machine still reaches the required rate.
 const spare = 1.1
 
-// Generator sends requests to its Services for as long as it runs and remembers
-// each one. Its methods may be called from several goroutines.
+// Generator continuously sends requests to its Services and records each result. It is safe for
+// concurrent use.
 type Generator struct {
-	start time.Time // all times are offsets from here, on the monotonic clock
+	start time.Time // Recorded times are monotonic offsets from start.
 
 	mu      sync.Mutex
 	streams []*stream
 	all     sync.WaitGroup
 }
 
-// stream is the requests to one Service.
+// stream records the requests to one Service.
 type stream struct {
 	service Service
 	stop    context.CancelFunc
-	failed  []atomic.Int64 // by way
-	asked   []atomic.Int64 // by way
+	failed  []atomic.Int64 // indexed by route
+	asked   []atomic.Int64 // indexed by route
 
 	mu      sync.Mutex
-	records []record           // in the order of begun
-	settled int                // all records before this one have ended
-	who     map[Identity]int32 // identities, so that a record is small
+	records []record           // ordered by start time
+	settled int                // All requests before this index have finished.
+	who     map[Identity]int32 // index into identities, which keeps records small
 	names   []Identity
-	errors  []string // texts of failures, each once
+	errors  []string // distinct error messages
 	texts   map[string]int32
 }
 
-// record is one request.
+// record is the result of one request.
 type record struct {
 	begun   time.Duration
-	took    time.Duration // 0: not finished
+	took    time.Duration // zero while the request is in flight
 	way     int32
-	who     int32 // index of names, -1: nobody
-	text    int32 // index of errors
+	who     int32 // index into stream.identities, or -1 without a response
+	text    int32 // index into stream.errors, or -1
 	failure Failure
 }
 
 // NewGenerator returns a Generator without Services.
 func NewGenerator() *Generator { return &Generator{start: time.Now()} }
 
-// Add starts sending to a Service, until ctx ends or the returned function is
-// called; the function waits for the answers that are out.
+// Add sends requests to a Service until ctx ends or remove is called. remove waits for in-flight
+// requests.
 func (g *Generator) Add(ctx context.Context, s Service) (remove func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	st := &stream{
@@ -79,7 +79,7 @@ func (g *Generator) Add(ctx context.Context, s Service) (remove func()) {
 	}
 }
 
-// Stop ends all streams and waits for the answers that are out.
+// Stop stops sending and waits for in-flight requests.
 func (g *Generator) Stop() {
 	for _, st := range g.snapshot() {
 		st.stop()
@@ -87,8 +87,8 @@ func (g *Generator) Stop() {
 	g.all.Wait()
 }
 
-// Count is how many requests a Service got through one Way, and how many failed, as far as answers
-// are in. Answers of the wrong Pod are not told apart here: that is for Report.
+// Count holds the running totals for one Service and Route. Unlike a Report, it does not count
+// responses from unexpected Pods as failures.
 type Count struct {
 	Service, Way string
 	Sent, Failed int64
@@ -111,8 +111,8 @@ func (g *Generator) snapshot() []*stream {
 	return append([]*stream{}, g.streams...)
 }
 
-// pace begins requests evenly, in open loop: a slow answer delays no other
-// request. What a busy machine held up is begun late, never left out.
+// send starts requests at even intervals without waiting for responses. If the machine is busy, it
+// sends overdue requests late instead of skipping them.
 func (g *Generator) pace(ctx context.Context, st *stream) {
 	out := sync.WaitGroup{}
 	defer out.Wait()
@@ -138,7 +138,7 @@ func (g *Generator) pace(ctx context.Context, st *stream) {
 	}
 }
 
-// unfinished tells whether a request begun before that moment has no end yet.
+// hasInFlight reports whether a request that started before the given time is still in flight.
 func (st *stream) unfinished(before time.Duration) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// pingEvery is the time between two pings on a held connection.
+// pingInterval is the interval between pings on a long-lived connection.
 const pingEvery = time.Second
 
-// ping is what is sent, and must come back.
+// ping is the payload that the backend must echo.
 const ping = "ping\n"
 
-// Held is a set of open connections that exchange a ping each second.
+// HeldConns is a set of long-lived connections, each checked with one ping per second.
 type Held struct {
 	count  int
 	cancel context.CancelFunc
@@ -27,8 +27,8 @@ type Held struct {
 	lost []string
 }
 
-// Hold opens Service.Held connections, its Ways in turn, and returns when each has
-// had its first answer. An error says that one could not be opened.
+// Hold opens s.Held long-lived connections, spread over the Service's routes, and waits for the
+// first response on each. It fails if any connection cannot be opened.
 func Hold(ctx context.Context, s Service) (*Held, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	h := &Held{count: s.Held, cancel: cancel}
@@ -39,14 +39,14 @@ func Hold(ctx context.Context, s Service) (*Held, error) {
 			conn, r, who, err := h.open(ctx, s, way)
 			errs <- err
 			if err == nil {
-				h.keep(ctx, conn, r, fmt.Sprintf("%s at %s through %s", who.Pod, who.Node, way.Name), i)
+				h.keep(ctx, conn, r, fmt.Sprintf("Pod %s on %s through %s", who.Pod, who.Node, way.Name), i)
 			}
 		})
 	}
 	for range s.Held {
 		if err := <-errs; err != nil {
 			h.Close()
-			return nil, fmt.Errorf("holding %d connections to %s: %w", s.Held, s.Name, err)
+			return nil, fmt.Errorf("opening %d long-lived connections to %s: %w", s.Held, s.Name, err)
 		}
 	}
 	return h, nil
@@ -83,13 +83,13 @@ func (h *Held) open(ctx context.Context, s Service, way Way) (net.Conn, *bufio.R
 	return conn, r, who, nil
 }
 
-// keep pings until ctx ends or the connection does.
+// pingLoop pings until ctx ends or the connection fails.
 func (h *Held) keep(ctx context.Context, conn net.Conn, r *bufio.Reader, name string, number int) {
 	defer readers.Put(r)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer conn.Close()
 	defer stop()
-	// Not all in the same moment.
+	// Stagger the pings of different connections.
 	timer := time.NewTimer(pingEvery * time.Duration(number) / time.Duration(h.count))
 	defer timer.Stop()
 	opened, back := time.Now(), make([]byte, len(ping))
@@ -107,7 +107,7 @@ func (h *Held) keep(ctx context.Context, conn net.Conn, r *bufio.Reader, name st
 			_, err = io.ReadFull(r, back)
 		}
 		if err == nil && string(back) != ping {
-			err = &failureError{FailureAnswer, fmt.Errorf("%q came back", back)}
+			err = &failureError{FailureAnswer, fmt.Errorf("unexpected ping reply %q", back)}
 		}
 		if err != nil {
 			if ctx.Err() == nil {
@@ -121,14 +121,14 @@ func (h *Held) keep(ctx context.Context, conn net.Conn, r *bufio.Reader, name st
 	}
 }
 
-// Lost returns what became of the connections that did not stay.
+// Lost returns a description of each connection that has failed.
 func (h *Held) Lost() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]string{}, h.lost...)
 }
 
-// Close ends the connections; what ends now is not lost.
+// Close closes the connections without counting them as lost.
 func (h *Held) Close() {
 	h.cancel()
 	h.all.Wait()

@@ -9,44 +9,46 @@ import (
 	"time"
 )
 
-// longestPause is how long a generator may send nothing before its window proves nothing.
+// maxPause is the longest the generator can go without sending before a measurement is
+// inconclusive.
 const longestPause = time.Second
 
-// Report is what one Service answered in one window.
+// Report summarizes the traffic to one Service during a measurement window.
 type Report struct {
 	Service string
-	// Began is when the window did, and Length how long it was.
+	// Start and Duration define the window.
 	Began  time.Time
 	Length time.Duration
-	// Rate that the window must show, in requests a second.
+	// Rate is the minimum number of requests per second for a conclusive measurement.
 	Rate int
-	// Sent requests, and those of them that did not get a right answer.
+	// Sent counts all requests, and Failed counts those without a valid response.
 	Sent, Failed int
-	// Failures by kind.
+	// Failures counts the failed requests by kind.
 	Failures map[Failure]int
-	// Pods and Ways count right answers and requests.
+	// Pods counts valid responses by Pod name. Routes counts requests by route name.
 	Pods map[string]int
 	Ways map[string]WayCount
-	// Seconds holds what was begun in each second of the window, and what of it failed.
+	// Seconds counts the requests started in each second of the window.
 	Seconds []Second
-	// LongestGap is the longest time without a right answer, LongestPause that without a request begun.
+	// LongestGap is the longest time without a valid response. LongestPause is the longest time in
+	// which no request was started.
 	LongestGap, LongestPause time.Duration
-	// P50 and P99 of the right answers' times.
+	// P50 and P99 are latency percentiles of the successful requests.
 	P50, P99 time.Duration
-	// Examples of failures: when, through which way, what.
+	// Examples describes the first few failures.
 	Examples []string
-	// Held connections: how many there were, and what became of those that were lost.
+	// Held is the number of long-lived connections, and Lost describes those that failed.
 	Held int
 	Lost []string
 }
 
-// WayCount counts the requests through one Way.
+// RouteCount counts the requests on one Route.
 type WayCount struct{ Sent, Failed int }
 
-// Second counts the requests begun in one second.
+// Second counts the requests started in one second.
 type Second struct{ Sent, Failed int }
 
-// PerSecond is the rate that was really sent.
+// PerSecond returns the achieved request rate.
 func (r *Report) PerSecond() float64 {
 	if r.Length <= 0 {
 		return 0
@@ -54,18 +56,20 @@ func (r *Report) PerSecond() float64 {
 	return float64(r.Sent) / r.Length.Seconds()
 }
 
-// Busy returns "" if enough was sent for the window to prove anything, else why that nothing failed in it proves nothing.
+// CheckRate returns "" if enough requests were sent for a conclusive measurement. Otherwise it
+// describes the shortfall.
 func (r *Report) Busy() string {
 	switch {
 	case r.PerSecond() < float64(r.Rate):
-		return fmt.Sprintf("%s: only %.0f requests a second were sent, %d must be: this machine is too busy for the measure", r.Service, r.PerSecond(), r.Rate)
+		return fmt.Sprintf("%s: sent only %.0f requests per second, want %d: the machine is too busy for a reliable measurement", r.Service, r.PerSecond(), r.Rate)
 	case r.LongestPause > longestPause:
-		return fmt.Sprintf("%s: nothing was sent for %s: this machine is too busy for the measure", r.Service, r.LongestPause.Round(time.Millisecond))
+		return fmt.Sprintf("%s: nothing was sent for %s: the machine is too busy for a reliable measurement", r.Service, r.LongestPause.Round(time.Millisecond))
 	}
 	return ""
 }
 
-// Wrong returns "" if no request failed and every held connection stayed, else what did not: however little was sent.
+// CheckFailures describes failed requests or lost connections, or returns "" if there were none. It
+// does not check the request rate.
 func (r *Report) Wrong() string {
 	if r.Failed > 0 {
 		return fmt.Sprintf("%s: %d of %d requests failed (%s); first: %s", r.Service, r.Failed, r.Sent, r.kinds(), strings.Join(r.Examples, "; "))
@@ -73,43 +77,45 @@ func (r *Report) Wrong() string {
 	return r.AllHeld()
 }
 
-// Verdict returns "" if the window proves that nothing failed, else why not.
+// Check returns "" if nothing failed and enough requests were sent. Otherwise it describes the
+// problem.
 func (r *Report) Verdict() string { return cmp.Or(r.Wrong(), r.Busy()) }
 
-// FailedOutside returns "" if no request failed but between two moments, else how many did: however little was sent. It looks at
-// whole seconds, and not at held connections.
+// FailedOutside describes requests that failed outside the expected outage between from and to, or
+// returns "" if there were none. It has a resolution of one second and ignores long-lived
+// connections and the request rate.
 func (r *Report) FailedOutside(from, to time.Time) string {
 	for i, second := range r.Seconds {
 		at := r.Began.Add(time.Duration(i) * time.Second)
 		if second.Failed > 0 && (at.Add(time.Second).Before(from) || at.After(to)) {
-			return fmt.Sprintf("%s: %d requests failed %s after it began, which may last %s; first: %s", r.Service, second.Failed,
+			return fmt.Sprintf("%s: %d requests failed at %s, outside the expected outage from 0s to %s; first: %s", r.Service, second.Failed,
 				at.Sub(from).Round(time.Millisecond), to.Sub(from).Round(time.Millisecond), strings.Join(r.Examples, "; "))
 		}
 	}
 	return ""
 }
 
-// OnlyBetween returns "" if the window proves that requests failed between two moments, and at no other: else why not. If none failed
-// the measure could not fail. It looks where FailedOutside does.
+// CheckOutage is like FailedOutside, but also checks the request rate and requires at least one
+// failure, which shows that the outage really happened.
 func (r *Report) OnlyBetween(from, to time.Time) string {
 	if why := cmp.Or(r.FailedOutside(from, to), r.Busy()); why != "" {
 		return why
 	}
 	if r.Failed == 0 {
-		return fmt.Sprintf("%s: none of %d requests failed: the claim could not fail", r.Service, r.Sent)
+		return fmt.Sprintf("%s: none of %d requests failed, but an outage was expected", r.Service, r.Sent)
 	}
 	return ""
 }
 
-// AllHeld returns "" if every held connection stayed, else what became of them.
+// CheckConnections describes the lost long-lived connections, or returns "" if there were none.
 func (r *Report) AllHeld() string {
 	if len(r.Lost) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s: %d of %d held connections were lost; first: %s", r.Service, len(r.Lost), r.Held, r.Lost[0])
+	return fmt.Sprintf("%s: %d of %d long-lived connections were lost; first: %s", r.Service, len(r.Lost), r.Held, r.Lost[0])
 }
 
-// String is one line with what was counted.
+// String returns a one-line summary.
 func (r *Report) String() string {
 	s := fmt.Sprintf("%s: %d failed of %d at %.0f/s", r.Service, r.Failed, r.Sent, r.PerSecond())
 	if r.Failed > 0 {
@@ -117,7 +123,7 @@ func (r *Report) String() string {
 	}
 	s += fmt.Sprintf(", p50 %s, p99 %s, longest gap %s", short(r.P50), short(r.P99), short(r.LongestGap))
 	if r.Held > 0 {
-		s += fmt.Sprintf(", %d of %d held", r.Held-len(r.Lost), r.Held)
+		s += fmt.Sprintf(", %d of %d connections stayed open", r.Held-len(r.Lost), r.Held)
 	}
 	return s
 }
@@ -137,8 +143,7 @@ func short(d time.Duration) string {
 	return d.Round(time.Millisecond).String()
 }
 
-// judge looks at the requests begun from one moment to another. Times are
-// offsets from start.
+// report summarizes the requests started between from and to, which are offsets from start.
 func (st *stream) judge(start time.Time, from, to time.Duration) Report {
 	st.mu.Lock()
 	records := slices.Clone(st.records)
@@ -153,7 +158,7 @@ func (st *stream) judge(start time.Time, from, to time.Duration) Report {
 	}
 	took, good := []time.Duration{}, []time.Duration{from}
 	lastBegun := from
-	// Requests are begun in order.
+	// The records are sorted by start time.
 	first, _ := slices.BinarySearchFunc(records, from, func(r record, t time.Duration) int { return cmp.Compare(r.begun, t) })
 	for _, rec := range records[first:] {
 		if rec.begun >= to {
@@ -164,7 +169,7 @@ func (st *stream) judge(start time.Time, from, to time.Duration) Report {
 		failure, text := rec.failure, ""
 		switch {
 		case rec.took == 0:
-			failure, text = FailureTimeout, "no end"
+			failure, text = FailureTimeout, "request did not finish"
 		case failure != "":
 			if rec.text >= 0 {
 				text = texts[rec.text]

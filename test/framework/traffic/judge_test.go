@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// records makes one good request every interval from 0 until end, but for those that skip names.
+// records returns one successful request per interval from 0 to end, except at times for which skip
+// returns true.
 func records(end, interval time.Duration, skip func(time.Duration) bool) []record {
 	rs := []record{}
 	for at := time.Duration(0); at < end; at += interval {
@@ -34,17 +35,17 @@ func TestVerdict(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		records []record
-		want    string // contained in the verdict; "" for none
+		want    string // expected substring, or "" for success
 	}{
-		{"whole", records(9*time.Second, 4*time.Millisecond, never), ""},
-		{"too slow", records(9*time.Second, 10*time.Millisecond, never), "only 100 requests a second"},
-		{"nothing sent", nil, "only 0 requests a second"},
-		{"a hole in the sending", records(9*time.Second, 4*time.Millisecond, func(at time.Duration) bool {
+		{"no failures", records(9*time.Second, 4*time.Millisecond, never), ""},
+		{"too slow", records(9*time.Second, 10*time.Millisecond, never), "only 100 requests per second"},
+		{"nothing sent", nil, "only 0 requests per second"},
+		{"generator stalled", records(9*time.Second, 4*time.Millisecond, func(at time.Duration) bool {
 			return at > 4*time.Second && at < 5200*time.Millisecond
 		}), "nothing was sent for 1.2"},
 		{"nothing sent at the end", records(6900*time.Millisecond, 4*time.Millisecond, never), "nothing was sent for 1.1"},
 		{"one failure", broken, "1 of 1750 requests failed (1 refused)"},
-		{"one without an end", open, "1 of 1750 requests failed (1 timeout)"},
+		{"unfinished request", open, "1 of 1750 requests failed (1 timeout)"},
 		{"too slow, and one failure", slow, "1 of 700 requests failed (1 refused)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -52,7 +53,7 @@ func TestVerdict(t *testing.T) {
 			r := judged(c.records)
 			got := r.Verdict()
 			if got == "" && c.want != "" || !strings.Contains(got, c.want) {
-				t.Errorf("verdict %q, want %q", got, c.want)
+				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}
@@ -74,21 +75,21 @@ func TestOnlyBetween(t *testing.T) {
 		name     string
 		records  []record
 		from, to time.Duration
-		want     string // contained in the answer; "" for none
+		want     string // expected substring, or "" for success
 	}{
 		{"within", broken, 4 * time.Second, 6 * time.Second, ""},
-		{"too early", broken, 5500 * time.Millisecond, 8 * time.Second, "250 requests failed -1.5s after it began"},
-		{"too late", broken, 2 * time.Second, 4500 * time.Millisecond, "250 requests failed 3s after it began, which may last 2.5s"},
-		{"none", records(9*time.Second, 4*time.Millisecond, never), 4 * time.Second, 6 * time.Second, "the claim could not fail"},
+		{"too early", broken, 5500 * time.Millisecond, 8 * time.Second, "250 requests failed at -1.5s"},
+		{"too late", broken, 2 * time.Second, 4500 * time.Millisecond, "250 requests failed at 3s, outside the expected outage from 0s to 2.5s"},
+		{"none", records(9*time.Second, 4*time.Millisecond, never), 4 * time.Second, 6 * time.Second, "an outage was expected"},
 		{"too slow", records(9*time.Second, 10*time.Millisecond, never), 4 * time.Second, 6 * time.Second, "too busy"},
-		{"too slow, and too late", slow, 2 * time.Second, 4500 * time.Millisecond, "1 requests failed 5s after it began"},
+		{"too slow, and too late", slow, 2 * time.Second, 4500 * time.Millisecond, "1 requests failed at 5s"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			r := judged(c.records)
 			got := r.OnlyBetween(r.Began.Add(c.from-time.Second), r.Began.Add(c.to-time.Second))
 			if got == "" && c.want != "" || got != "" && c.want == "" || !strings.Contains(got, c.want) {
-				t.Errorf("%q, want %q", got, c.want)
+				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}
@@ -107,6 +108,6 @@ func TestGapIsBetweenRightAnswers(t *testing.T) {
 		t.Errorf("longest gap %s, want half a second", r.LongestGap)
 	}
 	if r.Seconds[2].Failed != 125 || r.Seconds[1].Failed != 0 {
-		t.Errorf("failures by second: %v", r.Seconds)
+		t.Errorf("got counts %v, want no failures in second 1 and 125 in second 2", r.Seconds)
 	}
 }

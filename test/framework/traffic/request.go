@@ -16,13 +16,13 @@ import (
 	"time"
 )
 
-// Timeout bounds a request, from before the connect to the end of the answer.
+// Timeout limits a whole request, from connecting to reading the end of the response.
 const Timeout = 2 * time.Second
 
-// maxAnswer bounds what is read of an answer, in bytes.
+// maxResponseBytes limits how much of a response is read.
 const maxAnswer = 64 << 10
 
-// failureError says why a request failed, in a kind that can be counted.
+// failureError is a request error with an explicit Failure kind.
 type failureError struct {
 	kind Failure
 	err  error
@@ -31,7 +31,7 @@ type failureError struct {
 func (e *failureError) Error() string { return string(e.kind) + ": " + e.err.Error() }
 func (e *failureError) Unwrap() error { return e.err }
 
-// KindOf returns the kind of an error of Ask and Hold.
+// KindOf classifies an error returned by Request or Hold. It returns "" for nil.
 func KindOf(err error) Failure {
 	var f *failureError
 	if errors.As(err, &f) {
@@ -55,13 +55,13 @@ func KindOf(err error) Failure {
 
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 2048) }}
 
-// Ask makes one request: a new connection, an HTTP/1.1 GET of path, the whole
-// answer, all within Timeout. It never tries again.
+// Request sends an HTTP/1.1 GET on a new connection and reads the response within Timeout. It does
+// not retry.
 func Ask(ctx context.Context, to netip.AddrPort, path string) (Answer, error) {
 	return ask(ctx, plainly, to, path)
 }
 
-// plainly dials from this host.
+// defaultDial dials from the host network.
 func plainly(ctx context.Context, network, address string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, network, address)
@@ -86,8 +86,8 @@ func ask(ctx context.Context, dial Dial, to netip.AddrPort, path string) (Answer
 	return parse(body)
 }
 
-// open connects and returns the answer's head. The caller closes the connection
-// and, after the last read, gives the reader back.
+// open connects, sends a GET request and reads the response headers. The caller must close the
+// connection and return the reader to the readers pool.
 func open(ctx context.Context, dial Dial, to netip.AddrPort, path, header string) (net.Conn, *bufio.Reader, *http.Response, error) {
 	conn, err := dial(ctx, "tcp", to.String())
 	if err != nil {

@@ -7,20 +7,21 @@ import (
 	"time"
 )
 
-// Service is what is measured.
+// Service describes a load balancer under test and the traffic to send to it.
 type Service struct {
-	// Name in reports.
+	// Name identifies the Service in reports.
 	Name string
-	// Ways to reach it, asked in turn: one for each proxy.
+	// Routes holds one route per proxy. Requests use them in round-robin order.
 	Ways []Way
-	// Rate is the requests a second over all Ways together that a window must show.
+	// Rate is the minimum number of requests per second, summed over all routes.
 	Rate int
-	// Held is the number of connections that are held open during a window.
+	// Held is the number of long-lived connections to keep open during a measurement.
 	Held int
-	// Allow returns "" if the Pod that answered a request begun at that time may do so,
-	// else why not. It is called when a window is judged. Nil allows every Pod.
+	// Allow returns "" if the given Pod may serve a request started at the given time, and otherwise
+	// the reason why not. It is called when the Report is built. If Allow is nil, every Pod is
+	// accepted.
 	Allow func(Identity, time.Time) string
-	// Dial opens the connections; nil: from this host, plainly.
+	// Dial opens connections. If it is nil, they are opened from the host network.
 	Dial Dial
 }
 
@@ -34,12 +35,12 @@ func (s *Service) dial(w Way) Dial {
 	return w.dial()
 }
 
-// Way is one address of a Service.
+// Route is one path to a Service, usually through a specific proxy.
 type Way struct {
-	// Name in reports: the proxy's.
+	// Name identifies the route in reports. It is usually the proxy's name.
 	Name    string
 	Address netip.AddrPort
-	// Dial opens the connections; nil: as the Service says.
+	// Dial, if set, overrides Service.Dial.
 	Dial Dial
 }
 
@@ -50,12 +51,12 @@ func (w *Way) dial() Dial {
 	return plainly
 }
 
-// Ask is the function Ask by this way.
+// Request is like the package-level Request, but uses the route's address and dialer.
 func (w *Way) Ask(ctx context.Context, path string) (Answer, error) {
 	return ask(ctx, w.dial(), w.Address, path)
 }
 
-// Identity is who answered.
+// Identity identifies the Pod that served a request.
 type Identity struct {
 	Cluster   string `json:"cluster"`
 	Namespace string `json:"namespace"`
@@ -63,31 +64,31 @@ type Identity struct {
 	Node      string `json:"node"`
 }
 
-// Answer is what a hollow Pod says.
+// Response is the JSON body returned by a simulated Pod.
 type Answer struct {
 	Identity
 	// Client is the address and port that the Pod saw.
 	Client string `json:"client"`
-	// Path that was asked for; of a datagram, what was in it.
+	// Path is the HTTP request path or the UDP payload.
 	Path string `json:"path"`
 }
 
-// Failure is why a request or a held connection counts as failed.
+// Failure classifies a failed request or connection.
 type Failure string
 
 const (
-	// FailureRefused: nobody listened.
+	// FailureRefused means that the connection was refused.
 	FailureRefused Failure = "refused"
-	// FailureTimeout: no whole answer in time.
+	// FailureTimeout means that no complete response arrived within Timeout.
 	FailureTimeout Failure = "timeout"
-	// FailureReset: the connection was reset.
+	// FailureReset means that the connection was reset.
 	FailureReset Failure = "reset"
-	// FailureClosed: the connection ended before the answer did.
+	// FailureClosed means that the connection was closed before the response was complete.
 	FailureClosed Failure = "closed early"
-	// FailureAnswer: something came that is no answer of a Pod.
-	FailureAnswer Failure = "not an answer"
-	// FailureWrongPod: a Pod answered that may not.
+	// FailureInvalidResponse means that the response had an unexpected status or body.
+	FailureAnswer Failure = "invalid response"
+	// FailureWrongPod means that Service.Allow rejected the Pod that responded.
 	FailureWrongPod Failure = "wrong Pod"
-	// FailureOther: anything else, such as no free port on this side.
+	// FailureOther covers all other errors, such as running out of local ports.
 	FailureOther Failure = "other"
 )

@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// A window begins Before an event and ends After everything is whole again.
+// Before and After are how long Measure records traffic before an event starts and after it
+// returns.
 const (
 	Before = 2 * time.Second
 	After  = 5 * time.Second
 )
 
-// Around opens the held connections of all Services, lets traffic run for
-// Before, calls event, which returns when everything is whole again, lets traffic
-// run for After, and judges what was sent in all that time: one Report a Service,
-// in the order in which they were added. Errors are those of event, of ctx, and of
-// opening the held connections; what failed is in the Reports only.
+// Measure records traffic around an event. It opens the long-lived connections, waits for Before,
+// calls event and waits for After. event should return once the system has recovered.
+//
+// Measure returns one Report per Service, in the order in which they were added. Traffic failures
+// appear only in the Reports. The error comes from event, from ctx or from opening the connections.
 func (g *Generator) Around(ctx context.Context, event func(context.Context) error) ([]Report, error) {
 	streams := g.snapshot()
 	held := make([]*Held, len(streams))
@@ -53,7 +54,7 @@ func (g *Generator) Around(ctx context.Context, event func(context.Context) erro
 	return reports, eventErr
 }
 
-// settle waits until the requests begun before that moment have ended; each does within Timeout.
+// waitInFlight waits for the requests that started before to. Each finishes within Timeout.
 func settle(ctx context.Context, streams []*stream, to time.Duration) error {
 	for _, st := range streams {
 		for st.unfinished(to) {

@@ -16,7 +16,7 @@ func threeBackends(t *testing.T) []*backend {
 	}
 }
 
-// measure runs one window with an event over the Service and returns its Report.
+// measure returns the Report for the traffic to s around event.
 func measure(t *testing.T, s Service, event func()) Report {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -29,13 +29,13 @@ func measure(t *testing.T, s Service, event func()) Report {
 		t.Fatal(err)
 	}
 	if len(reports) != 1 {
-		t.Fatalf("%d reports for one Service", len(reports))
+		t.Fatalf("got %d reports, want 1", len(reports))
 	}
 	t.Log(reports[0].String())
 	return reports[0]
 }
 
-// The control: this composition must fail, so that the measure is known to measure.
+// This negative control shows that the measurement detects a faulty load balancer.
 func TestForwarderWithoutRetryAndChecksFails(t *testing.T) {
 	t.Parallel()
 	b := threeBackends(t)
@@ -43,10 +43,10 @@ func TestForwarderWithoutRetryAndChecksFails(t *testing.T) {
 	r := measure(t, Service{Name: "web", Ways: []Way{{Name: "edge-1", Address: edge}}, Rate: 200, Held: 50}, b[1].close)
 	why := r.Verdict()
 	if !strings.Contains(why, "requests failed") {
-		t.Fatalf("one of three backends is dead, and the verdict is %q", why)
+		t.Fatalf("with one of three backends down: got %q, want failed requests", why)
 	}
 	if len(r.Lost) != 0 {
-		t.Errorf("a closed listener loses no open connection, but %d are lost: %s", len(r.Lost), r.Lost[0])
+		t.Errorf("lost %d connections after closing only the listener, want 0; first: %s", len(r.Lost), r.Lost[0])
 	}
 }
 
@@ -55,14 +55,14 @@ func TestWrongTenantFails(t *testing.T) {
 	b := append(threeBackends(t), newBackend(t, Identity{"blue", "default", "web-1", "node-1"}))
 	allow := func(who Identity, _ time.Time) string {
 		if who.Cluster != "red" {
-			return "answer of tenant " + who.Cluster
+			return "response from tenant " + who.Cluster
 		}
 		return ""
 	}
 	edge := forward(t, b...)
 	r := measure(t, Service{Name: "web", Ways: []Way{{Name: "edge-1", Address: edge}}, Rate: 200, Allow: allow}, func() {})
 	if r.Failures[FailureWrongPod] == 0 || !strings.Contains(r.Verdict(), "tenant blue") {
-		t.Errorf("verdict %q, failures %v", r.Verdict(), r.Failures)
+		t.Errorf("got %q with failures %v, want a wrong Pod failure for tenant blue", r.Verdict(), r.Failures)
 	}
 }
 
@@ -70,11 +70,11 @@ func TestLostConnectionFails(t *testing.T) {
 	t.Parallel()
 	b := threeBackends(t)
 	edge := forward(t, b...)
-	// Which backend has how many of the six is chance, so all are cut.
+	// The distribution of connections over backends varies, so close them on all backends.
 	cut := 0
 	r := measure(t, Service{Name: "web", Ways: []Way{{Name: "edge-1", Address: edge}}, Rate: 200, Held: 6}, func() { cut = b[0].cut() + b[1].cut() + b[2].cut() })
-	if cut != 6 || len(r.Lost) != cut || !strings.Contains(r.Verdict(), "6 of 6 held connections were lost") {
-		t.Errorf("lost %q, verdict %q", r.Lost, r.Verdict())
+	if cut != 6 || len(r.Lost) != cut || !strings.Contains(r.Verdict(), "6 of 6 long-lived connections were lost") {
+		t.Errorf("got lost connections %q and result %q, want all 6 lost", r.Lost, r.Verdict())
 	}
 }
 
@@ -86,7 +86,7 @@ func TestHoldNeedsSomebodyWhoAnswers(t *testing.T) {
 		x.close()
 	}
 	if _, err := Hold(t.Context(), Service{Name: "web", Ways: []Way{{Name: "edge-1", Address: edge}}, Held: 6}); err == nil {
-		t.Error("held connections to dead backends")
+		t.Error("Hold succeeded although all backends are down")
 	}
 }
 
@@ -96,7 +96,7 @@ func TestErrorOfTheEventIsReturned(t *testing.T) {
 	g := NewGenerator()
 	defer g.Stop()
 	g.Add(t.Context(), Service{Name: "web", Ways: []Way{{Name: "edge-1", Address: edge}}, Rate: 50})
-	want := errors.New("no scale")
+	want := errors.New("event failed")
 	if _, err := g.Around(t.Context(), func(context.Context) error { return want }); !errors.Is(err, want) {
 		t.Errorf("got %v, want %v", err, want)
 	}
