@@ -14,7 +14,7 @@ import (
 func churnFlows() []flow {
 	return []flow{
 		{
-			name: "MemberChurn", says: "Three thousand changes of members under load: no request fails, no open connection is lost", members: 4,
+			name: "TargetChurn", says: "3,000 target changes under load cause no failed requests or lost connections", members: 4,
 			needs: func() []service { return []service{page(m(1), m(2), m(3), m(4))} },
 			run: func(w *world, p *proxy) {
 				const changes = 3000
@@ -28,7 +28,7 @@ func churnFlows() []flow {
 						<-pace.C
 						out := p.applyProgram(program(page(someMembers(random)...)))
 						if len(out.Outcome.Refused) > 0 {
-							return fmt.Errorf("refused: %v", out.Outcome.Refused)
+							return fmt.Errorf("rejected frontends: %v", out.Outcome.Refused)
 						}
 						took += out.Took
 					}
@@ -38,7 +38,7 @@ func churnFlows() []flow {
 			},
 		},
 		{
-			name: "FrontendChurn", says: "Two thousand ports of others come and go under load: no request fails, no open connection is lost", members: 2,
+			name: "FrontendChurn", says: "Adding and removing 2,000 other ports under load causes no failed requests or lost connections", members: 2,
 			needs: func() []service { return []service{page(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(page(m(1), m(2)))
@@ -47,7 +47,7 @@ func churnFlows() []flow {
 					for range 4 {
 						for i := range 500 {
 							others = append(others, service{
-								tenant: "neighbour", name: fmt.Sprintf("other%d", i), at: vip(2+i%5, 1000+i), port: echoPort, group: "nodes",
+								tenant: "neighbor", name: fmt.Sprintf("other%d", i), at: vip(2+i%5, 1000+i), port: echoPort, group: "nodes",
 								members: []lb.Member{m(1), m(2)},
 							})
 							if i%50 == 49 {
@@ -63,7 +63,7 @@ func churnFlows() []flow {
 			},
 		},
 		{
-			name: "Control", says: "(control: the judge does see a port that has no members for 50 ms)", members: 2,
+			name: "Control", says: "Test control: a 50 ms outage is detected", members: 2,
 			needs: func() []service { return []service{page(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(page(m(1), m(2)))
@@ -76,24 +76,24 @@ func churnFlows() []flow {
 					return nil
 				})
 				if report.Failed == 0 || !strings.Contains(report.Verdict(), "failed") {
-					w.Errorf("the judge saw nothing: %s", &report)
+					w.Errorf("the traffic generator did not detect the outage: %s", &report)
 				}
 				if report.Failed > report.Sent/10 {
-					w.Errorf("more failed than in 50 ms: %s", &report)
+					w.Errorf("too many failed requests for a 50 ms outage: %s", &report)
 				}
 			},
 		},
 	}
 }
 
-// page is a service whose members answer as test/framework/traffic asks.
+// httpService returns a service whose targets speak the traffic generator's HTTP protocol.
 func page(members ...lb.Member) service {
 	s := web(members...)
 	s.port = webPort
 	return s
 }
 
-// someMembers are the four members as they might be, at least one of them taking connections.
+// randomTargets returns up to four targets in random states. At least one accepts connections.
 func someMembers(random *rand.Rand) []lb.Member {
 	always := 1 + random.IntN(4)
 	var out []lb.Member
@@ -101,7 +101,7 @@ func someMembers(random *rand.Rand) []lb.Member {
 		switch kind := random.IntN(5); {
 		case n == always:
 			out = append(out, m(n))
-		case kind == 0: // Gone.
+		case kind == 0: // The target is removed.
 		case kind == 1:
 			out = append(out, draining(m(n)))
 		default:
@@ -111,8 +111,8 @@ func someMembers(random *rand.Rand) []lb.Member {
 	return out
 }
 
-// judge has the judge of traffic look at web's port while something happens: 200 requests a second, each a new connection, and 100
-// connections that are held.
+// measureOnce sends traffic to the web service while event runs. It sends 200 requests per second
+// on new connections and keeps 100 connections open.
 func (w *world) judge(event func(context.Context) error) traffic.Report {
 	w.Helper()
 	g := traffic.NewGenerator()
@@ -125,7 +125,8 @@ func (w *world) judge(event func(context.Context) error) traffic.Report {
 	return reports[0]
 }
 
-// judgeBusy looks again where this machine was too busy to ask: such a window proves nothing.
+// measure calls measureOnce, and repeats it if the machine was too overloaded to generate enough
+// traffic.
 func (w *world) judgeBusy(event func(context.Context) error) traffic.Report {
 	w.Helper()
 	for left := 3; ; left-- {
@@ -139,7 +140,7 @@ func (w *world) judgeBusy(event func(context.Context) error) traffic.Report {
 	}
 }
 
-// judged fails the test unless the judge finds that nothing failed.
+// expectNoDisruption fails the test if any request or connection fails while event runs.
 func (w *world) judged(event func(context.Context) error) {
 	w.Helper()
 	report := w.judgeBusy(event)

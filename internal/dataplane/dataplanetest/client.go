@@ -16,24 +16,24 @@ import (
 	"time"
 )
 
-// conn is a client's connection whose member has said who it is.
+// conn is a client connection that has received the target's greeting.
 type conn struct {
 	*net.TCPConn
 	in *bufio.Reader
-	// member is who answered, seen whom it sees.
+	// target is the name of the target, and seenSource is the client address that it observed.
 	member, seen string
 }
 
-// from is a client's address; port 0 is any.
+// sourceAddr returns a client address. Port 0 selects an ephemeral port.
 func from(address string, port int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr(address), uint16(port))
 }
 
-// client is the n-th of the client's many addresses; client6 one of IPv6.
+// client and client6 return the nth IPv4 and IPv6 client address.
 func client(n int) netip.AddrPort  { return from(fmt.Sprintf("10.2.%d.%d", n/250, 1+n%250), 0) }
 func client6(n int) netip.AddrPort { return from(fmt.Sprintf("fd02::%x", 1+n), 0) }
 
-// connect dials and hears the greeting, within that time, from a source that may be unset.
+// connect dials and reads the greeting within the timeout. The source may be the zero value.
 func (w *world) connect(source, to netip.AddrPort, most time.Duration) (*conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), most)
 	defer cancel()
@@ -52,18 +52,18 @@ func (w *world) connect(source, to netip.AddrPort, most time.Duration) (*conn, e
 	if err == nil {
 		var ok bool
 		if c.member, c.seen, ok = greeting(strings.TrimSuffix(line, "\n")); !ok {
-			err = fmt.Errorf("greeted with %q", line)
+			err = fmt.Errorf("unexpected greeting %q", line)
 		}
 	}
 	if err != nil {
 		c.drop()
-		return nil, fmt.Errorf("hearing the greeting: %w", err)
+		return nil, fmt.Errorf("reading the greeting: %w", err)
 	}
 	c.SetDeadline(time.Now().Add(10 * patience))
 	return c, nil
 }
 
-// reuse lets a client come again from the same port.
+// reuseAddr sets SO_REUSEADDR so that a client can reconnect from the same port.
 func reuse(_, _ string, raw syscall.RawConn) error {
 	return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) })
 }
@@ -74,13 +74,13 @@ func greeting(s string) (member, seen string, ok bool) {
 	return member, seen, ok
 }
 
-// drop ends a connection at once, so that nothing of it is left on either side.
+// abort closes the connection with a reset, which avoids TIME_WAIT.
 func (c *conn) drop() {
 	c.SetLinger(0)
 	c.Close()
 }
 
-// dial connects from anywhere; it must succeed. The connection ends with the test at the latest.
+// dial connects or fails the test. The connection is closed when the test ends.
 func (w *world) dial(to netip.AddrPort) *conn {
 	w.Helper()
 	return w.dialFrom(netip.AddrPort{}, to)
@@ -96,7 +96,7 @@ func (w *world) dialFrom(source, to netip.AddrPort) *conn {
 	return c
 }
 
-// dialTo connects until there is a connection to the member of that number.
+// dialTarget dials repeatedly until a connection reaches target n.
 func (w *world) dialTo(to netip.AddrPort, n int) *conn {
 	w.Helper()
 	for range 500 {
@@ -106,23 +106,23 @@ func (w *world) dialTo(to netip.AddrPort, n int) *conn {
 		}
 		c.drop()
 	}
-	w.Fatalf("no connection of 500 went to m%d", n)
+	w.Fatalf("none of 500 connections reached m%d", n)
 	return nil
 }
 
-// echo says whether the connection works.
+// echo sends a line and verifies that the target returns it.
 func (c *conn) echo() error {
 	if _, err := io.WriteString(c, "ping\n"); err != nil {
 		return err
 	}
 	line, err := c.in.ReadString('\n')
 	if err == nil && line != "ping\n" {
-		err = fmt.Errorf("%q came back", line)
+		err = fmt.Errorf("got echo %q, want ping", line)
 	}
 	return err
 }
 
-// works fails the test unless the connection works.
+// expectAlive fails the test unless all connections still carry data.
 func (w *world) works(what string, conns ...*conn) {
 	w.Helper()
 	for _, c := range conns {
@@ -132,7 +132,7 @@ func (w *world) works(what string, conns ...*conn) {
 	}
 }
 
-// cut waits until the connection is at an end.
+// waitClosed waits until the connection stops working.
 func (w *world) cut(what string, c *conn) {
 	w.Helper()
 	w.until(what, func() bool {
@@ -141,29 +141,29 @@ func (w *world) cut(what string, c *conn) {
 	})
 }
 
-// turnedAway waits for a client's refusal: a reset, instead of a connection or right after it.
+// expectRejected checks that a new connection is refused or immediately reset.
 func (w *world) turnedAway(source, to netip.AddrPort) {
 	w.Helper()
 	c, err := w.connect(source, to, patience)
 	if err == nil {
 		c.drop()
-		w.Fatalf("%s answered at %s", c.member, to)
+		w.Fatalf("target %s replied at %s, want no reply", c.member, to)
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET) {
 		w.Errorf("connecting to %s: %v, want refused or reset", to, err)
 	}
 }
 
-// unserved fails the test if anybody answers.
+// expectUnreachable fails the test if a new connection reaches a target.
 func (w *world) unserved(source, to netip.AddrPort) {
 	w.Helper()
 	if c, err := w.connect(source, to, 500*time.Millisecond); err == nil {
 		c.drop()
-		w.Errorf("%s answered at %s", c.member, to)
+		w.Errorf("target %s replied at %s, want no reply", c.member, to)
 	}
 }
 
-// spread opens n connections, one after the other's end, and counts who answered.
+// distribution opens n short connections and returns the count per target.
 func (w *world) spread(to netip.AddrPort, n int) map[string]int {
 	w.Helper()
 	got, err := w.trySpread(to, n)
@@ -182,7 +182,7 @@ func (w *world) trySpread(to netip.AddrPort, n int) (map[string]int, error) {
 	})
 }
 
-// tally counts n answers, got by several goroutines.
+// countResults calls query n times from several goroutines and counts each distinct result.
 func tally(n int, ask func(int) (string, error)) (map[string]int, error) {
 	var (
 		mu     sync.Mutex
@@ -213,7 +213,7 @@ func tally(n int, ask func(int) (string, error)) (map[string]int, error) {
 	return counts, failed
 }
 
-// only fails the test unless new connections go to the members of these numbers, and to each of them.
+// expectTargets fails the test unless new connections reach exactly the given targets.
 func (w *world) only(to netip.AddrPort, members ...int) {
 	w.Helper()
 	if err := among(w.spread(to, 30*len(members)), members); err != nil {
@@ -221,11 +221,12 @@ func (w *world) only(to netip.AddrPort, members ...int) {
 	}
 }
 
-// settles waits until new connections go to the members of these numbers and to each of them; from then on they must.
+// waitForTargets waits until new connections reach exactly the given targets, then checks that this
+// is stable.
 func (w *world) settles(to netip.AddrPort, members ...int) {
 	w.Helper()
 	var last error
-	// One try may last for patience itself, on a member that hangs.
+	// A single attempt can take waitTimeout if a target hangs.
 	if !wait(4*patience, func() bool {
 		got, err := w.trySpread(to, 30*len(members))
 		last = cmp.Or(err, among(got, members))
@@ -243,22 +244,22 @@ func among(got map[string]int, members []int) error {
 	}
 	for who, n := range got {
 		if !want[who] {
-			return fmt.Errorf("%d of %v went to %s", n, got, who)
+			return fmt.Errorf("%d connections in %v reached unexpected target %s", n, got, who)
 		}
 	}
 	if len(got) < len(want) {
-		return fmt.Errorf("%v, want all of %v", got, members)
+		return fmt.Errorf("got %v, want all of targets %v", got, members)
 	}
 	return nil
 }
 
-// packets is a client's UDP socket, connected.
+// udpConn is a connected UDP client socket.
 type packets struct {
 	net.Conn
 	sent int
 }
 
-// packetsFrom opens a UDP socket, which sends from a source that may be unset.
+// dialUDP opens a UDP socket. The source may be the zero value.
 func (w *world) packetsFrom(source, to netip.AddrPort) *packets {
 	w.Helper()
 	var d net.Dialer
@@ -271,7 +272,8 @@ func (w *world) packetsFrom(source, to netip.AddrPort) *packets {
 	return &packets{Conn: c}
 }
 
-// ask sends a datagram and returns who answered to it, and whom that saw.
+// query sends a datagram. It returns the name of the target that replied and the client address
+// that the target observed.
 func (p *packets) ask(most time.Duration) (member, seen string, err error) {
 	p.sent++
 	mark := fmt.Sprintf("ping%d", p.sent)
@@ -285,17 +287,17 @@ func (p *packets) ask(most time.Duration) (member, seen string, err error) {
 		if err != nil {
 			return "", "", err
 		}
-		if head, ok := strings.CutSuffix(string(buf[:n]), " "+mark); ok { // Others are late answers.
+		if head, ok := strings.CutSuffix(string(buf[:n]), " "+mark); ok { // Skip late replies to earlier datagrams.
 			member, seen, _ = greeting(head)
 			return member, seen, nil
 		}
 	}
 }
 
-// answers asks until there is an answer: a datagram may be lost.
+// waitForReply repeats query until a target replies, because datagrams can be lost.
 func (w *world) answers(p *packets) (member, seen string) {
 	w.Helper()
-	w.until("an answer over UDP", func() bool {
+	w.until("a UDP reply arrives", func() bool {
 		var err error
 		member, seen, err = p.ask(time.Second)
 		return err == nil
@@ -303,12 +305,12 @@ func (w *world) answers(p *packets) (member, seen string) {
 	return member, seen
 }
 
-// silent fails the test if anybody answers; an ICMP error is no answer.
+// expectNoReply fails the test if a target replies. ICMP errors are allowed.
 func (w *world) silent(p *packets) {
 	w.Helper()
 	for range 3 {
 		if member, _, err := p.ask(100 * time.Millisecond); err == nil {
-			w.Errorf("%s answered at %s", member, p.RemoteAddr())
+			w.Errorf("target %s replied at %s, want no reply", member, p.RemoteAddr())
 		} else if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.EHOSTUNREACH) &&
 			!errors.Is(err, syscall.ENETUNREACH) {
 			w.Error(err)
@@ -316,17 +318,18 @@ func (w *world) silent(p *packets) {
 	}
 }
 
-// noSource leaves the choice to the kernel.
+// noSource lets the kernel choose the source address.
 var noSource netip.AddrPort
 
 func timedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
-// dialContext connects from the client, for those who bring their own protocol.
+// dialContext dials from the client's namespace without reading a greeting.
 func (w *world) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	return w.client.Dial(ctx, net.Dialer{KeepAlive: -1}, network, address)
 }
 
-// askOnce sends a datagram from a port of its own, and returns who answered. It waits longer where somebody may.
+// queryOnce sends one datagram from a new socket and returns the target that replied. It uses a
+// short timeout if no target is expected to reply.
 func (w *world) askOnce(source, to netip.AddrPort, may []string) (string, error) {
 	c, err := w.client.Dial(context.Background(), net.Dialer{LocalAddr: net.UDPAddrFromAddrPort(source)}, "udp", to.String())
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/reference/data-planes.md with what passed")
+var update = flag.Bool("update", false, "regenerate the feature table from the test results")
 
-// factories are all data planes.
+// factories returns all data planes under test.
 func factories() []dataplanetest.Factory {
 	return []dataplanetest.Factory{
 		{
@@ -24,7 +24,7 @@ func factories() []dataplanetest.Factory {
 			},
 			Addresses: dataplanetest.Local,
 			Limits: map[string]string{
-				"Crash": "connections go through its process and end with it",
+				"Crash": "connections pass through the proxy process and close when it exits",
 			},
 		},
 		{
@@ -34,7 +34,7 @@ func factories() []dataplanetest.Factory {
 			},
 			Addresses: dataplanetest.Routed,
 			Limits: map[string]string{
-				"Unnoticed": "the kernel sends a connection to one member and does not try another; the member is left out once its check has found it",
+				"ConnectRetry": "the kernel does not retry connections; a failed target is excluded once its health check fails",
 			},
 		},
 	}

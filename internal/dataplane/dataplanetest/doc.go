@@ -1,18 +1,11 @@
-// Package dataplanetest turns any data plane into a row of facts: it runs flows
-// that a user would notice, with real sockets, and writes down which of them
-// the data plane can do.
+// Package dataplanetest is the conformance suite for data planes. It runs user-visible scenarios
+// with real sockets and generates the feature table in the documentation from the results.
 //
-//	Factory ──Run──▶ for each flow: a network of namespaces, members that answer with their names,
-//	                 and the data plane in a process of its own on the load balancer between
-//	                     │
-//	                     ├─ Check refuses the flow's Program: refused it must stay, at nobody else's cost
-//	                     └─ else the flow runs
-//	                                        └──▶ docs/reference/data-planes.md
+// Each scenario gets its own network namespaces for a client, a load balancer host and targets that
+// reply with their names. If the data plane's Check method reports a required feature as
+// unsupported, the suite verifies that other load balancers still work. Otherwise it runs the
+// scenario.
 //
-// The process of the data plane is the test's own binary, started again in the
-// load balancer's namespace (Main), with health checks as a proxy has them. It
-// is told what to do over a socket, may be killed, and followed by another.
-//
-// A flow is a value of type flow, in the file of its subject. It begins with a
-// Program that asks for all that it wants, so that Check can judge it.
+// The data plane and a health checker run in a child process, so that scenarios can kill and
+// restart them. The child is the test binary itself (see Main) and is controlled over RPC.
 package dataplanetest

@@ -9,7 +9,7 @@ import (
 func drainFlows() []flow {
 	return []flow{
 		{
-			name: "Drain", says: "A draining member's open connections live on and are counted; new ones go elsewhere", members: 2,
+			name: "Drain", says: "A draining target gets no new connections; its open connections continue and are counted", members: 2,
 			needs: func() []service { return []service{web(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1), m(2)))
@@ -17,21 +17,21 @@ func drainFlows() []flow {
 				p.apply(web(draining(m(1)), m(2)))
 				w.only(vip(1, 80), 2)
 				w.until("two connections are counted", func() bool { return p.draining(shop, m(1)) == 2 })
-				w.works("a draining member's connection", a, b, other)
+				w.works("connection to the draining target", a, b, other)
 				was := p.observed().Changes
 				a.Close()
 				w.until("one connection is counted", func() bool { return p.draining(shop, m(1)) == 1 })
-				w.works("a draining member's last connection", b)
+				w.works("last connection to the draining target", b)
 				b.Close()
-				w.until("m1 is gone", func() bool { return p.draining(shop, m(1)) == 0 })
+				w.until("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
 				if is := p.observed().Changes; is == was {
-					w.Error("Changed said nothing")
+					w.Error("Changed() did not signal")
 				}
-				w.works("another member's connection", other)
+				w.works("connection to another target", other)
 			},
 		},
 		{
-			name: "DrainCut", says: "What still drains is cut when the member's or the LoadBalancer's time is over, and nothing else", members: 2,
+			name: "DrainTimeout", says: "The target's or LoadBalancer's drain timeout closes only the draining connections", members: 2,
 			needs: func() []service { return []service{web(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				for _, own := range []time.Duration{300 * time.Millisecond, lb.DrainUnset} {
@@ -43,16 +43,16 @@ func drainFlows() []flow {
 					leaving.DrainFor = own
 					s.members = []lb.Member{leaving, m(2)}
 					p.apply(s)
-					w.works("a connection before its time", c)
-					w.cut("the connection's end", c)
-					w.until("m1 is gone", func() bool { return p.draining(shop, m(1)) == 0 })
-					w.works("another member's connection", other)
+					w.works("connection before the drain timeout", c)
+					w.cut("the connection is closed", c)
+					w.until("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
+					w.works("connection to another target", other)
 					w.only(vip(1, 80), 2)
 				}
 			},
 		},
 		{
-			name: "DrainTakenBack", says: "A drain that is taken back cuts nothing", members: 2,
+			name: "DrainCanceled", says: "Canceling a drain keeps connections open", members: 2,
 			needs: func() []service { return []service{web(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1), m(2)))
@@ -64,12 +64,12 @@ func drainFlows() []flow {
 				p.apply(web(m(1), m(2)))
 				w.only(vip(1, 80), 1, 2)
 				<-over.C
-				w.works("the connection after its time", c)
-				w.until("nobody drains", func() bool { return len(p.observe().Draining[shop]) == 0 })
+				w.works("connection after the canceled drain timeout", c)
+				w.until("no target is draining", func() bool { return len(p.observe().Draining[shop]) == 0 })
 			},
 		},
 		{
-			name: "RemovedMember", says: "A member that is removed without draining keeps its open connections, for the LoadBalancer's drain time", members: 2,
+			name: "RemovedTarget", says: "A removed target keeps its connections until the LoadBalancer's drain timeout", members: 2,
 			needs: func() []service { return []service{web(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				s := web(m(1), m(2))
@@ -78,16 +78,16 @@ func drainFlows() []flow {
 				s.members = s.members[1:]
 				p.apply(s)
 				w.only(vip(1, 80), 2)
-				w.works("a removed member's connection", c)
-				w.until("it is counted", func() bool { return p.draining(shop, m(1)) == 1 })
+				w.works("connection to the removed target", c)
+				w.until("the connection is counted", func() bool { return p.draining(shop, m(1)) == 1 })
 				s.pool.DrainTimeout = 50 * time.Millisecond
 				p.apply(s)
-				w.cut("the connection's end", c)
-				w.until("m1 is gone", func() bool { return p.draining(shop, m(1)) == 0 })
+				w.cut("the connection is closed", c)
+				w.until("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
 			},
 		},
 		{
-			name: "RemovedFrontend", says: "A removed port's open connections live on for the LoadBalancer's drain time; nobody else's are touched", members: 2,
+			name: "RemovedFrontend", says: "A removed port keeps its connections until the drain timeout, and other ports are unaffected", members: 2,
 			needs: func() []service { return []service{web(m(1), m(2)), open()} },
 			run: func(w *world, p *proxy) {
 				s := web(m(1), m(2))
@@ -97,18 +97,18 @@ func drainFlows() []flow {
 				p.apply(open())
 				removed := time.Now()
 				w.unserved(noSource, vip(1, 80))
-				w.works("a removed port's connection", c)
-				w.until("it is counted", func() bool { return p.observe().Closing[s.id()] == 1 || time.Since(removed) > s.pool.DrainTimeout })
+				w.works("connection to the removed port", c)
+				w.until("the connection is counted", func() bool { return p.observe().Closing[s.id()] == 1 || time.Since(removed) > s.pool.DrainTimeout })
 				if time.Since(removed) > s.pool.DrainTimeout {
-					w.Error("it was never counted")
+					w.Error("the connection was not counted before the drain timeout")
 				}
-				w.cut("the connection's end", c)
-				w.until("the port is gone", func() bool { return len(p.observe().Closing) == 0 })
-				w.works("another port's connection", other)
+				w.cut("the connection is closed", c)
+				w.until("the port is drained", func() bool { return len(p.observe().Closing) == 0 })
+				w.works("connection to another port", other)
 			},
 		},
 		{
-			name: "MovedFrontend", says: "A port that moves to other members takes new connections there at once", members: 3,
+			name: "MovedFrontend", says: "Changing a port's targets takes effect immediately for new connections", members: 3,
 			needs: func() []service { return []service{web(m(1))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1)))
@@ -124,7 +124,7 @@ func drainFlows() []flow {
 				s.port = otherPort
 				p.apply(s)
 				w.only(vip(1, 80), 2)
-				w.works("the connection from before", c)
+				w.works("existing connection", c)
 			},
 		},
 	}

@@ -9,40 +9,43 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 )
 
-// Factory is one data plane under test.
+// Factory describes a data plane under test.
 type Factory struct {
-	// Name is the data plane's, as its Name() says.
+	// Name must equal the result of the data plane's Name method.
 	Name string
-	// New makes it, in a process and a network namespace of its own.
+	// New creates the data plane. It is called in a child process with its own network namespace.
 	New func(Options) (dataplane.Dataplane, error)
-	// Addresses says what the host must do for the data plane about the addresses that it serves.
+	// Addresses specifies how load balancer addresses must be set up on the host.
 	Addresses Addresses
-	// Limits says, by flow, what it can't do and no Program asks for, so that Check can't say it: the
-	// reason, as the page prints it. The suite asserts what is left instead.
+	// Limits maps the names of unsupported scenarios to a reason for the feature table. It is for
+	// limitations that Check cannot report because no API field requests the behavior. The suite runs
+	// the scenario's fallback instead.
 	Limits map[string]string
 }
 
-// Options are what the suite tells a data plane.
+// Options holds the dependencies that the suite passes to a data plane.
 type Options struct {
 	Logger *slog.Logger
-	// Suspect is to be told addresses that refuse connections or don't answer, if the data plane notices. It doesn't block.
+	// Suspect notifies the health checker that a target refused a connection or timed out. Calling it
+	// is optional, and it does not block.
 	Suspect func(netip.Addr)
 }
 
-// Addresses is what a host does about addresses that are served.
+// AddressMode specifies how load balancer addresses are set up on the host.
 type Addresses int
 
 const (
-	// Routed addresses arrive at the host, which has none of them.
+	// Routed means that the addresses are routed to the host but not assigned to an interface.
 	Routed Addresses = iota
-	// Local addresses are the host's own.
+	// Local means that the addresses are assigned to the host's loopback interface.
 	Local
 )
 
-// hostEnv makes a test binary the process of one data plane.
+// hostEnv is the environment variable that makes the test binary run the named data plane instead
+// of tests.
 const hostEnv = "FAIRLEAD_DATAPLANETEST_HOST"
 
-// Main is what TestMain of a package that calls Run must call. It ends the process.
+// Main must be called from TestMain in packages that use Run. It does not return.
 func Main(m *testing.M, factories []Factory) {
 	name := os.Getenv(hostEnv)
 	if name == "" {

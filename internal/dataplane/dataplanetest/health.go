@@ -14,14 +14,14 @@ var (
 	}
 )
 
-// checked is a service with three members and that check.
+// checkedService returns a service with three targets and health check c.
 func checked(c lb.Check) service {
 	s := web(m(1), m(2), m(3))
 	s.pool.Check = c
 	return s
 }
 
-// flapping is a port of TCP and one of UDP.
+// flappingServices returns a TCP and a UDP service that share health-checked targets.
 func flapping() []service {
 	out := []service{web(m(1), m(2)), dns(m(1), m(2))}
 	for i := range out {
@@ -33,7 +33,7 @@ func flapping() []service {
 func healthFlows() []flow {
 	return []flow{
 		{
-			name: "DeadMember", says: "A member that dies gets no more connections; when it is back, it gets its share", members: 3,
+			name: "DeadTarget", says: "A failed target gets no new connections until it recovers", members: 3,
 			needs: func() []service { return []service{checked(quickTCP)} },
 			run: func(w *world, p *proxy) {
 				p.apply(checked(quickTCP))
@@ -45,11 +45,11 @@ func healthFlows() []flow {
 					w.members[1].run()
 					w.settles(vip(1, 80), 1, 2, 3)
 				}
-				w.works("another member's connection", other)
+				w.works("connection to another target", other)
 			},
 		},
 		{
-			name: "Unnoticed", says: "Nobody notices a dead member even before a check does: the connection goes to another", members: 3,
+			name: "ConnectRetry", says: "A failed connection attempt is retried on another target before health checks detect the failure", members: 3,
 			needs: func() []service { return []service{web(m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1), m(2), m(3)))
@@ -63,33 +63,33 @@ func healthFlows() []flow {
 			},
 		},
 		{
-			name: "HangingMember", says: "A member that takes connections and answers nothing is left out, by its check over HTTP", members: 3,
+			name: "HangingTarget", says: "HTTP health checks exclude a target that accepts connections but does not respond", members: 3,
 			needs: func() []service { return []service{checked(quickHTTP)} },
 			run: func(w *world, p *proxy) {
 				p.apply(checked(quickHTTP))
 				w.settles(vip(1, 80), 1, 2, 3)
 				w.members[1].hang()
-				w.until("the check finds it", func() bool { return p.verdict(quickHTTP, m(1)) == lb.Unhealthy })
+				w.until("m1 is unhealthy", func() bool { return p.verdict(quickHTTP, m(1)) == lb.Unhealthy })
 				w.settles(vip(1, 80), 2, 3)
 				w.members[1].resume()
 				w.settles(vip(1, 80), 1, 2, 3)
 			},
 		},
 		{
-			name: "VanishedMember", says: "A member whose host vanishes from the network is left out, and comes back", members: 3,
+			name: "UnreachableTarget", says: "An unreachable target is excluded until it is reachable again", members: 3,
 			needs: func() []service { return []service{checked(quickTCP)} },
 			run: func(w *world, p *proxy) {
 				p.apply(checked(quickTCP))
 				w.settles(vip(1, 80), 1, 2, 3)
 				w.members[1].vanish()
-				w.until("the check finds it", func() bool { return p.verdict(quickTCP, m(1)) == lb.Unhealthy })
+				w.until("m1 is unhealthy", func() bool { return p.verdict(quickTCP, m(1)) == lb.Unhealthy })
 				w.settles(vip(1, 80), 2, 3)
 				w.members[1].appear()
 				w.settles(vip(1, 80), 1, 2, 3)
 			},
 		},
 		{
-			name: "FlappingMember", says: "A member that fails its check for a moment loses no datagram and no connection of those who come after", members: 2,
+			name: "FlappingTarget", says: "A brief health check failure does not affect later connections or datagrams", members: 2,
 			needs: func() []service { return flapping() },
 			run: func(w *world, p *proxy) {
 				asked := 10000
@@ -104,15 +104,15 @@ func healthFlows() []flow {
 						asked++
 						conns = append(conns, w.dial(vip(1, 80)))
 						if _, err := w.askOnce(from(clientAddress, asked), vip(1, 53), []string{"m1", "m2"}); err != nil {
-							w.Fatalf("a datagram: %v", err)
+							w.Fatalf("UDP query: %v", err)
 						}
 					}
-					w.works("a connection", conns...)
+					w.works("new connection", conns...)
 				}
 			},
 		},
 		{
-			name: "AllFail", says: "When all members fail their check, failOpen decides: all are used, or clients are reset", members: 3,
+			name: "AllFail", says: "If all targets are unhealthy, failOpen selects between using them all and resetting clients", members: 3,
 			needs: func() []service { return []service{checked(quickHTTP)} },
 			run: func(w *world, p *proxy) {
 				for n := 1; n <= 3; n++ {
@@ -120,7 +120,7 @@ func healthFlows() []flow {
 				}
 				s := checked(quickHTTP)
 				p.apply(s)
-				w.until("all fail", func() bool {
+				w.until("all targets are unhealthy", func() bool {
 					for n := 1; n <= 3; n++ {
 						if p.verdict(quickHTTP, m(n)) != lb.Unhealthy {
 							return false
@@ -128,7 +128,7 @@ func healthFlows() []flow {
 					}
 					return true
 				})
-				w.until("nobody answers", func() bool {
+				w.until("new connections fail", func() bool {
 					c, err := w.connect(noSource, vip(1, 80), patience)
 					if err == nil {
 						c.drop()

@@ -16,23 +16,25 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Host is a data plane in a process of its own with the checks of its members, as a proxy has them. Its exported methods
-// are called by net/rpc, from the test's process.
+// Host runs a data plane and a health checker in a child process. The test process calls its
+// exported methods over net/rpc.
 type Host struct {
 	dp      dataplane.Dataplane
 	checker *health.Checker
 
 	mu sync.Mutex
-	// wanted is the last Program asked for, applied the last one that was applied, with health.
+	// desired is the last requested configuration. applied is the last one applied successfully,
+	// including health status.
 	wanted, applied *lb.Program
 	changes         int
 }
 
-// runHost serves the process that holds the other end of file 3, until that end is closed.
+// runHost serves RPCs on file descriptor 3 until the test process closes its end. It returns the
+// exit code.
 func runHost(f Factory) int {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	if err := serveHost(f, log); err != nil {
-		log.Error("host ends", "dataplane", f.Name, "err", err)
+		log.Error("data plane process failed", "dataplane", f.Name, "err", err)
 		return 1
 	}
 	return 0
@@ -46,10 +48,10 @@ func serveHost(f Factory, log *slog.Logger) error {
 	h := &Host{checker: health.New(health.Options{Logger: log})}
 	h.dp, err = f.New(Options{Logger: log, Suspect: h.checker.Suspect})
 	if err != nil {
-		return fmt.Errorf("making data plane %s: %w", f.Name, err)
+		return fmt.Errorf("creating data plane %s: %w", f.Name, err)
 	}
 	if name := h.dp.Name(); name != f.Name {
-		return fmt.Errorf("data plane %s says that it is %s", f.Name, name)
+		return fmt.Errorf("factory %s created a data plane named %s", f.Name, name)
 	}
 	go h.follow(log)
 	server := rpc.NewServer()
@@ -60,7 +62,7 @@ func serveHost(f Factory, log *slog.Logger) error {
 	return nil
 }
 
-// follow applies verdicts as they come, and counts what the data plane calls out.
+// watch applies health changes and counts the data plane's Changed signals.
 func (h *Host) follow(log *slog.Logger) {
 	for {
 		select {
@@ -72,7 +74,7 @@ func (h *Host) follow(log *slog.Logger) {
 			h.mu.Lock()
 			if h.wanted != nil {
 				if _, err := h.apply(); err != nil {
-					log.Error("applying verdicts failed", "err", err)
+					log.Error("failed to apply health check results", "err", err)
 				}
 			}
 			h.mu.Unlock()
@@ -80,33 +82,33 @@ func (h *Host) follow(log *slog.Logger) {
 	}
 }
 
-// Nothing is an argument or a result that says nothing; net/rpc wants a field.
+// Empty is a placeholder RPC argument or result. It has a field because net/rpc requires one.
 type Nothing struct{ Nothing bool }
 
-// Programs are the arguments and results about Programs.
+// ConfigArgs is an RPC argument that carries a configuration.
 type Programs struct{ Program *lb.Program }
 
-// Problems are results of Check.
+// CheckReply is the result of Check.
 type Problems struct{ Problems []lb.Problem }
 
-// Applied is the result of Apply.
+// ApplyReply is the result of Apply.
 type Applied struct {
 	Outcome dataplane.Outcome
-	// Took is the time of the data plane's own Apply.
+	// Duration is the time spent in Apply, without RPC overhead.
 	Took time.Duration
 }
 
-// Observed is the result of Observe.
+// ObserveReply is the result of Observe.
 type Observed struct {
 	Observation dataplane.Observation
-	// Changes counts the values of Changed.
+	// Changes counts the signals received from Changed.
 	Changes int
 }
 
-// Farewell is the argument of Close.
+// CloseArgs is the argument of Close.
 type Farewell struct{ Patience time.Duration }
 
-// Check asks the data plane what it can't express of each tenant's Snapshot.
+// Check returns the unsupported settings of all tenants.
 func (h *Host) Check(p Programs, out *Problems) error {
 	for _, s := range p.Program.Tenants {
 		out.Problems = append(out.Problems, h.dp.Check(s)...)
@@ -114,7 +116,7 @@ func (h *Host) Check(p Programs, out *Problems) error {
 	return nil
 }
 
-// Recover is Dataplane.Recover.
+// Recover calls Dataplane.Recover.
 func (h *Host) Recover(p Programs, out *dataplane.Drift) (err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -122,7 +124,8 @@ func (h *Host) Recover(p Programs, out *dataplane.Drift) (err error) {
 	return err
 }
 
-// Apply checks what the Program asks to be checked and applies it: with its own Health where it has one, else with what the checks found.
+// Apply applies a configuration. If the configuration includes no health status, Apply starts its
+// health checks and uses their results.
 func (h *Host) Apply(p Programs, out *Applied) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,7 +139,7 @@ func (h *Host) Apply(p Programs, out *Applied) error {
 	return err
 }
 
-// apply applies what is wanted; h.mu is held.
+// apply applies the desired configuration. The caller must hold h.mu.
 func (h *Host) apply() (dataplane.Outcome, error) {
 	next := *h.wanted
 	if next.Health == nil {
@@ -149,13 +152,13 @@ func (h *Host) apply() (dataplane.Outcome, error) {
 	return outcome, err
 }
 
-// Verdicts are what the checks found.
-func (h *Host) Verdicts(_ Nothing, out *lb.Health) error {
+// Health returns the current health check results.
+func (h *Host) Health(_ Nothing, out *lb.Health) error {
 	*out = h.checker.Verdicts()
 	return nil
 }
 
-// Observe is Dataplane.Observe.
+// Observe calls Dataplane.Observe.
 func (h *Host) Observe(_ Nothing, out *Observed) error {
 	out.Observation = h.dp.Observe()
 	h.mu.Lock()
@@ -164,7 +167,7 @@ func (h *Host) Observe(_ Nothing, out *Observed) error {
 	return nil
 }
 
-// Close is Dataplane.Close; what had to be cut is no error.
+// Close calls Dataplane.Close. It is not an error if connections are still open at the timeout.
 func (h *Host) Close(f Farewell, _ *Nothing) error {
 	ctx, cancel := context.WithTimeout(context.Background(), f.Patience)
 	defer cancel()
@@ -174,7 +177,7 @@ func (h *Host) Close(f Farewell, _ *Nothing) error {
 	return nil
 }
 
-// probes are the checks of all members that may get connections.
+// probes returns the health probes for all targets that are not draining.
 func probes(p *lb.Program) map[lb.TenantID]map[lb.Probe]struct{} {
 	out := map[lb.TenantID]map[lb.Probe]struct{}{}
 	for id, s := range p.Tenants {

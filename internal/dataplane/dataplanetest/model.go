@@ -14,7 +14,7 @@ import (
 
 func modelFlows() []flow {
 	return []flow{{
-		name: "Model", says: "A hundred random sequences of programs: after each step those answer who must, nobody else, and open connections live", members: 4,
+		name: "Model", says: "100 random sequences of configuration changes route traffic correctly and keep connections open", members: 4,
 		needs: func() []service { return modelStart().services() },
 		run: func(w *world, p *proxy) {
 			w.Helper()
@@ -31,28 +31,29 @@ func modelFlows() []flow {
 	}}
 }
 
-// model is what is served, and so what must answer.
+// model tracks the configuration and predicts which targets may reply.
 type model struct {
 	ports   []*modelPort
 	members map[lb.TenantID][]lb.Member
 	health  lb.Verdicts
 	open    []*conn
-	// asked counts clients: each has a port of its own, so that none is taken for one that was there before.
+	// clients counts the clients so far. Each uses a new source port, so that it does not match an
+	// earlier flow.
 	asked *int
 }
 
-// modelPort is one port; off: it is not in the Program.
+// modelPort is a port that is omitted from the configuration while off is true.
 type modelPort struct {
 	service
 	off bool
 }
 
-// modelCheck is never made: its verdicts are the model's.
+// modelCheck is a health check that never runs. The model supplies its results.
 var modelCheck = lb.Check{Kind: lb.CheckTCP, Port: echoPort, Interval: time.Hour, Timeout: time.Second, Rise: 1, Fall: 1}
 
 func modelStart() *model {
 	s := &model{health: lb.Verdicts{}, members: map[lb.TenantID][]lb.Member{}}
-	for i, tenant := range []lb.TenantID{shop, "neighbour"} {
+	for i, tenant := range []lb.TenantID{shop, "neighbor"} {
 		s.members[tenant] = []lb.Member{inZone(m(1), "a"), inZone(m(2), "a"), inZone(m(3), "b"), inZone(m(4), "b")}
 		for j, protocol := range []lb.Protocol{lb.TCP, lb.TCP, lb.UDP} {
 			port := &modelPort{service: service{
@@ -76,7 +77,7 @@ func (s *model) services() []service {
 	return out
 }
 
-// play takes random steps, and looks after each of them.
+// run applies random changes and verifies the traffic after each step.
 func (s *model) play(w *world, p *proxy, t *rapid.T) error {
 	defer func() {
 		for _, c := range s.open {
@@ -91,7 +92,7 @@ func (s *model) play(w *world, p *proxy, t *rapid.T) error {
 		next := program(s.services()...)
 		next.Health = lb.Health{modelCheck: maps.Clone(s.health)}
 		if out := p.applyProgram(next).Outcome; len(out.Refused) > 0 {
-			return fmt.Errorf("step %d (%s): refused: %v", step, what, out.Refused)
+			return fmt.Errorf("step %d (%s): rejected frontends: %v", step, what, out.Refused)
 		}
 		if err := s.look(w, next); err != nil {
 			return fmt.Errorf("step %d (%s): %w", step, what, err)
@@ -100,17 +101,17 @@ func (s *model) play(w *world, p *proxy, t *rapid.T) error {
 	return s.counted(p)
 }
 
-// step changes something and says what.
+// step makes one random change and returns its description.
 func (s *model) step(t *rapid.T) string {
-	tenant := rapid.SampledFrom([]lb.TenantID{shop, "neighbour"}).Draw(t, "tenant")
+	tenant := rapid.SampledFrom([]lb.TenantID{shop, "neighbor"}).Draw(t, "tenant")
 	port := s.ports[rapid.IntRange(0, len(s.ports)-1).Draw(t, "port")]
-	n := rapid.IntRange(1, 4).Draw(t, "member")
+	n := rapid.IntRange(1, 4).Draw(t, "target")
 	members := slices.Clone(s.members[tenant])
 	at := slices.IndexFunc(members, func(o lb.Member) bool { return o.UID == m(n).UID })
 	s.members[tenant] = members
-	kind := rapid.SampledFrom([]string{"come or go", "drain", "weigh", "verdict", "port", "zone", "fail open", "sources", "hash"}).Draw(t, "kind")
+	kind := rapid.SampledFrom([]string{"add or remove", "drain", "weight", "health", "port", "zone", "fail open", "sources", "hash"}).Draw(t, "kind")
 	switch kind {
-	case "come or go":
+	case "add or remove":
 		if at < 0 {
 			s.members[tenant] = append(members, inZone(m(n), "b"))
 		} else {
@@ -120,13 +121,13 @@ func (s *model) step(t *rapid.T) string {
 		if at >= 0 {
 			members[at].Draining = !members[at].Draining
 		}
-	case "weigh":
+	case "weight":
 		if at >= 0 {
 			members[at].Weight = rapid.IntRange(0, 3).Draw(t, "weight")
 		}
-	case "verdict":
-		s.health[m(n).Address] = rapid.SampledFrom([]lb.Verdict{lb.Unchecked, lb.Healthy, lb.Unhealthy}).Draw(t, "verdict")
-		return fmt.Sprintf("verdict on m%d: %s", n, s.health[m(n).Address])
+	case "health":
+		s.health[m(n).Address] = rapid.SampledFrom([]lb.Verdict{lb.Unchecked, lb.Healthy, lb.Unhealthy}).Draw(t, "health")
+		return fmt.Sprintf("health of m%d: %s", n, s.health[m(n).Address])
 	case "port":
 		port.off = !port.off
 	case "zone":
@@ -141,12 +142,12 @@ func (s *model) step(t *rapid.T) string {
 	return fmt.Sprintf("%s: m%d of %s, port %s", kind, n, tenant, port.at)
 }
 
-// look asks each port from several clients.
+// verify checks new connections to every port, and checks that open connections still work.
 func (s *model) look(w *world, now *lb.Program) error {
 	for _, p := range s.ports {
 		may := p.answerers(now)
 		if err := s.ask(w, p, may); err != nil {
-			return fmt.Errorf("%s of %s, where %v may answer: %w", p.id().Socket(), p.id().Tenant, may, err)
+			return fmt.Errorf("%s of tenant %s with eligible targets %v: %w", p.id().Socket(), p.id().Tenant, may, err)
 		}
 	}
 	for _, c := range s.open {
@@ -157,7 +158,7 @@ func (s *model) look(w *world, now *lb.Program) error {
 	return nil
 }
 
-// answerers are the members that may answer a new client of the port.
+// eligibleTargets returns the targets that may receive a new connection to the port.
 func (p *modelPort) answerers(now *lb.Program) (may []string) {
 	from := client(0).Addr()
 	allowed := len(p.front.Sources) == 0 || slices.ContainsFunc(p.front.Sources, func(s netip.Prefix) bool { return s.Contains(from) })
@@ -177,7 +178,8 @@ func pool(s service) lb.PoolID {
 	return s.pool.ID
 }
 
-// ask opens some connections, or flows, one of which may stay open.
+// verifyPort opens several TCP connections or UDP flows and checks which targets reply. It may keep
+// one connection open.
 func (s *model) ask(w *world, p *modelPort, may []string) error {
 	for i := range 4 {
 		var who string
@@ -202,17 +204,18 @@ func (s *model) ask(w *world, p *modelPort, may []string) error {
 		}
 		switch {
 		case err == nil && !slices.Contains(may, who):
-			return fmt.Errorf("%s answered", who)
+			return fmt.Errorf("got a reply from ineligible target %s", who)
 		case err != nil && len(may) > 0:
 			return err
 		case len(may) == 0:
-			return nil // Once is enough where nobody may answer: silence takes time.
+			return nil // Try only once, because each attempt waits for a timeout.
 		}
 	}
 	return nil
 }
 
-// counted waits until the open connections of members that drain are counted; UDP flows may be counted with them.
+// waitForDrainCounts waits until the data plane reports the open connections of draining targets.
+// The counts can be higher because they include UDP flows.
 func (s *model) counted(p *proxy) error {
 	want := map[string]int64{}
 	for tenant, members := range s.members {
@@ -223,7 +226,7 @@ func (s *model) counted(p *proxy) error {
 		}
 	}
 	for _, c := range s.open {
-		tenant := map[int]lb.TenantID{80: shop, 81: "neighbour"}[c.RemoteAddr().(*net.TCPAddr).Port]
+		tenant := map[int]lb.TenantID{80: shop, 81: "neighbor"}[c.RemoteAddr().(*net.TCPAddr).Port]
 		key := string(tenant) + "/" + c.member
 		if _, ok := want[key]; ok {
 			want[key]++
@@ -248,5 +251,5 @@ func (s *model) counted(p *proxy) error {
 	}) {
 		return nil
 	}
-	return fmt.Errorf("open connections of draining members: %v, want %v", got, want)
+	return fmt.Errorf("connections of draining targets = %v, want at least %v", got, want)
 }

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// proxy is the process of a data plane, seen from the test.
+// proxy controls a child process that runs a data plane.
 type proxy struct {
 	w    *world
 	on   *host
@@ -21,7 +21,7 @@ type proxy struct {
 	dead chan struct{}
 }
 
-// start starts a process of the data plane on a host. It serves nothing yet.
+// start starts a data plane process on h without configuring it.
 func (w *world) start(h *host) *proxy {
 	w.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
@@ -48,7 +48,7 @@ func (w *world) start(h *host) *proxy {
 	return p
 }
 
-// kill ends the process as a crash does, and returns when it is gone.
+// kill sends SIGKILL to the process and waits for it to exit.
 func (p *proxy) kill() {
 	p.call.Close()
 	_ = p.cmd.Process.Kill()
@@ -62,7 +62,8 @@ func (p *proxy) ask(method string, args, out any) {
 	}
 }
 
-// recover begins a process's life, with what the one before applied last; nil: it is the first.
+// recover calls Recover with the previous process's last configuration, which is nil on the first
+// start.
 func (p *proxy) recover(lastGood *lb.Program) dataplane.Drift {
 	p.w.Helper()
 	var d dataplane.Drift
@@ -70,11 +71,11 @@ func (p *proxy) recover(lastGood *lb.Program) dataplane.Drift {
 	return d
 }
 
-// apply serves what the services say and nothing else. Whatever is refused fails the test.
+// apply replaces the configuration with the given services. It fails the test if any are rejected.
 func (p *proxy) apply(services ...service) {
 	p.w.Helper()
 	if out := p.applyProgram(program(services...)); len(out.Outcome.Refused) > 0 {
-		p.w.Fatalf("refused: %v", out.Outcome.Refused)
+		p.w.Fatalf("rejected frontends: %v", out.Outcome.Refused)
 	}
 }
 
@@ -104,21 +105,22 @@ func (p *proxy) observed() Observed {
 	return out
 }
 
-// draining counts the open connections of a draining member over all pools of the tenant.
+// draining returns the number of open connections to a draining target across all pools of the
+// tenant.
 func (p *proxy) draining(tenant lb.TenantID, m lb.Member) int64 {
 	p.w.Helper()
 	return p.observe().Draining[tenant][m.Key()]
 }
 
-// verdict is what the member's check found.
+// healthStatus returns the result of health check c for target m.
 func (p *proxy) verdict(c lb.Check, m lb.Member) lb.Verdict {
 	p.w.Helper()
 	var out lb.Health
-	p.ask("Verdicts", Nothing{}, &out)
+	p.ask("Health", Nothing{}, &out)
 	return out.Of(c, m.Address)
 }
 
-// close ends the data plane in order.
+// close shuts down the data plane gracefully.
 func (p *proxy) close(patience time.Duration) {
 	p.w.Helper()
 	p.ask("Close", Farewell{patience}, &Nothing{})

@@ -9,7 +9,7 @@ import (
 func restartFlows() []flow {
 	return []flow{
 		{
-			name: "Crash", says: "The proxy's process is killed and started again: no request fails, no open connection is lost", members: 3,
+			name: "Crash", says: "Killing and restarting the proxy process causes no failed requests or lost connections", members: 3,
 			needs: func() []service { return []service{page(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(page(m(1), m(2)), open())
@@ -26,19 +26,19 @@ func restartFlows() []flow {
 				c := w.dial(open().at)
 				p = p.crash(page(m(1), m(2)), open())
 				if c.echo() == nil {
-					w.Error("the connection lives: say so")
+					w.Error("the connection survived the crash; remove Crash from Factory.Limits")
 				}
 				w.dial(open().at)
 				p.serves()
 			},
 		},
 		{
-			name: "Upgrade", says: "A planned restart: no request fails, no open connection is lost, UDP flows stay, and drains are counted on", members: 3,
+			name: "Upgrade", says: "A planned restart loses no requests, connections, UDP flows or drain counts", members: 3,
 			needs: func() []service { return []service{page(m(1), m(2)), open2(m(1)), dns(m(2), m(3))} },
 			run:   upgrades,
 		},
 		{
-			name: "LostProxy", says: "A proxy's host is lost and another one gets its traffic: open connections whose members see the client go on", members: 2,
+			name: "Failover", says: "With source IP preservation, open connections survive a failover to another proxy host", members: 2,
 			needs: keepingClients,
 			run: func(w *world, p *proxy) {
 				other := w.start(w.host())
@@ -53,13 +53,13 @@ func restartFlows() []flow {
 				for _, m := range w.members {
 					m.routeBy(w.hosts[1])
 				}
-				w.works("a connection from before", conns...)
+				w.works("existing connection", conns...)
 				sends(w, conns[0], 1<<20)
 				w.only(vip(1, 80), 1, 2)
 			},
 		},
 		{
-			name: "Drift", says: "What changed while the proxy was down is in effect once it is up, and so is what it missed of its own", members: 3,
+			name: "Drift", says: "Changes made while the proxy was down take effect at startup, with or without a checkpoint", members: 3,
 			needs: func() []service { return []service{web(m(1), m(2)), open()} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1), m(2)), open())
@@ -73,7 +73,7 @@ func restartFlows() []flow {
 				p.kill()
 				p = w.start(w.hosts[0])
 				if d := p.recover(nil); d.Missing != 0 {
-					w.Errorf("%d frontends are missing although none is known of", d.Missing)
+					w.Errorf("got %d missing frontends without a checkpoint, want 0", d.Missing)
 				}
 				p.apply(web(m(1)))
 				w.only(vip(1, 80), 1)
@@ -82,7 +82,7 @@ func restartFlows() []flow {
 	}
 }
 
-// crash kills the process, starts another in its place and lets it go on with the same services.
+// crash kills the process and returns a replacement that serves the given services.
 func (p *proxy) crash(services ...service) *proxy {
 	p.w.Helper()
 	p.kill()
@@ -92,7 +92,7 @@ func (p *proxy) crash(services ...service) *proxy {
 	return next
 }
 
-// serves asserts that a process after another is a proxy like any: it can change what it serves.
+// expectReconfigurable checks that a restarted process can apply a new configuration.
 func (p *proxy) serves() {
 	p.w.Helper()
 	p.apply(web(m(3)))
@@ -100,7 +100,7 @@ func (p *proxy) serves() {
 	p.w.unserved(noSource, open().at)
 }
 
-// open2 is a service for connections that stay.
+// longLivedService returns the service used for connections that stay open across restarts.
 func open2(first ...lb.Member) service {
 	s := open()
 	s.members, s.group = append(first, m(2)), "open"
@@ -117,25 +117,25 @@ func upgrades(w *world, p *proxy) {
 		for range 3 {
 			p = p.successor(plain...)
 			stay(w, flows, nil)
-			w.works("a connection from before", c, other)
+			w.works("existing connection", c, other)
 			w.dial(open2().at).drop()
 		}
 		return nil
 	})
-	// Its target drains for all that the tenant has.
+	// A target drains in all of the tenant's services at once.
 	drains := []service{page(draining(m(1)), m(2)), open2(draining(m(1))), dns(m(2), m(3))}
 	p.apply(drains...)
 	handsOver := p.heritable()
 	counted := func() int64 {
-		if handsOver { // The first process follows the hub until its last connection has ended, and says what it has open.
+		if handsOver { // After a hot restart, the old process keeps applying changes and reporting its connections.
 			old.apply(drains...)
 			p.ask("Remain", old.open(), &Nothing{})
 		}
 		return p.draining(shop, m(1))
 	}
 	w.only(open2().at, 2)
-	w.until("the connection from before is counted, and no other", func() bool { return counted() == 1 })
-	w.works("a connection from before", c, other)
+	w.until("only the existing connection is counted", func() bool { return counted() == 1 })
+	w.works("existing connection", c, other)
 	c.drop()
-	w.until("it is counted no more", func() bool { return counted() == 0 })
+	w.until("the closed connection is no longer counted", func() bool { return counted() == 0 })
 }

@@ -12,7 +12,7 @@ import (
 
 func sctpFlows() []flow {
 	return []flow{{
-		name: "SCTP", says: "SCTP: associations are begun with a member", members: 1,
+		name: "SCTP", says: "SCTP INIT packets are forwarded to a target", members: 1,
 		needs: func() []service { return []service{signalling(m(1))} },
 		run: func(w *world, p *proxy) {
 			p.apply(signalling(m(1)))
@@ -23,7 +23,7 @@ func sctpFlows() []flow {
 			w.must(err)
 			defer client.Close()
 			got := make([]byte, 1500)
-			w.until("the member hears of an association", func() bool {
+			w.until("the target receives the INIT packet", func() bool {
 				_, err := client.Write(SCTPInit(40000, vip(1, 3868).Port()))
 				w.must(err)
 				member.SetReadDeadline(time.Now().Add(time.Second))
@@ -34,12 +34,12 @@ func sctpFlows() []flow {
 	}}
 }
 
-// signalling is a service over SCTP.
 func signalling(members ...lb.Member) service {
-	return service{name: "signalling", at: vip(1, 3868), protocol: lb.SCTP, port: echoPort, members: members}
+	return service{name: "sctp", at: vip(1, 3868), protocol: lb.SCTP, port: echoPort, members: members}
 }
 
-// SCTPInit is an SCTP packet with an INIT chunk, which begins an association: kernels without SCTP have no sockets for it.
+// SCTPInit returns an SCTP packet with an INIT chunk. Tests send it over a raw socket because the
+// kernel may lack SCTP support.
 func SCTPInit(from, to uint16) []byte {
 	b := make([]byte, 32)
 	binary.BigEndian.PutUint16(b, from)

@@ -11,7 +11,7 @@ import (
 func servingFlows() []flow {
 	return []flow{
 		{
-			name: "NoMembers", says: "A TCP port without members resets its clients at once", members: 1,
+			name: "NoTargets", says: "A TCP port without targets resets clients immediately", members: 1,
 			needs: func() []service { return []service{web()} },
 			run: func(w *world, p *proxy) {
 				p.apply(web())
@@ -25,7 +25,7 @@ func servingFlows() []flow {
 			},
 		},
 		{
-			name: "Ports", says: "TCP and UDP on one address, each port to a target port of its own", members: 2,
+			name: "Ports", says: "TCP and UDP ports share an address, each with its own target port", members: 2,
 			needs: ports,
 			run: func(w *world, p *proxy) {
 				p.apply(ports()...)
@@ -33,13 +33,13 @@ func servingFlows() []flow {
 				w.only(vip(1, 443), 2)
 				w.only(vip(1, 53), 1)
 				if who, _ := w.answers(w.packetsFrom(noSource, vip(1, 53))); who != "m2" {
-					w.Errorf("%s answers over UDP, want m2", who)
+					w.Errorf("got a UDP reply from %s, want m2", who)
 				}
 				w.unserved(noSource, vip(1, 81))
 			},
 		},
 		{
-			name: "IPv6", says: "TCP over IPv6, beside IPv4 in the same LoadBalancer", members: 2,
+			name: "IPv6", says: "One LoadBalancer serves TCP over both IPv4 and IPv6", members: 2,
 			needs: dualStack,
 			run: func(w *world, p *proxy) {
 				p.apply(dualStack()...)
@@ -56,7 +56,7 @@ func servingFlows() []flow {
 			},
 		},
 		{
-			name: "Sources", says: "Only clients in sourceRanges are served, IPv4 and IPv6; others are reset or get no answer", members: 1,
+			name: "Sources", says: "sourceRanges restricts TCP clients over IPv4 and IPv6", members: 1,
 			needs: func() []service { return limited("10.2.0.0/24", "fd02::/120") },
 			run: func(w *world, p *proxy) {
 				p.apply(append(limited("10.2.0.0/24", "fd02::/120"), open())...)
@@ -79,33 +79,33 @@ func servingFlows() []flow {
 			},
 		},
 		{
-			name: "HiddenClient", says: "Members see the load balancer's address, unless the class says otherwise", members: 1,
+			name: "Masquerade", says: "Targets see the proxy's address as the source by default", members: 1,
 			needs: func() []service { return []service{web(m(1))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1)))
 				seen, err := netip.ParseAddrPort(w.dial(vip(1, 80)).seen)
 				w.must(err)
 				if want := w.hosts[0].backAddress(); seen.Addr().Unmap().String() != want {
-					w.Errorf("the member sees %s, want %s", seen, want)
+					w.Errorf("target saw source %s, want %s", seen, want)
 				}
 			},
 		},
 		{
-			name: "KeptClient", says: "Members that route back through the load balancer see the client's address", members: 2,
+			name: "PreserveSourceIP", says: "The source IP can be preserved if targets route replies through the proxy", members: 2,
 			needs: keepingClients,
 			run: func(w *world, p *proxy) {
 				p.apply(keepingClients()...)
 				for i, at := range []netip.AddrPort{vip(1, 80), vip6(1, 80)} {
 					c := w.dialFrom([]netip.AddrPort{client(42), client6(42)}[i], at)
-					w.works("a connection whose client the member sees", c)
+					w.works("connection with a preserved source IP", c)
 					if c.seen != c.LocalAddr().String() {
-						w.Errorf("the member sees %s, want %s", c.seen, c.LocalAddr())
+						w.Errorf("target saw source %s, want %s", c.seen, c.LocalAddr())
 					}
 				}
 			},
 		},
 		{
-			name: "Assigned", says: "An address is put on the host while it is served there, and taken away again", members: 1,
+			name: "Assigned", says: "An address is added to the host while it is in use and removed afterward", members: 1,
 			needs: assigned,
 			run:   assigns,
 		},
@@ -125,7 +125,7 @@ func dualStack() []service {
 	return []service{four, six}
 }
 
-// limited is a service that only these sources may use, over both families.
+// restrictedServices returns an IPv4 and an IPv6 service with the given source ranges.
 func limited(sources ...string) []service {
 	out := dualStack()
 	for i := range out {
@@ -138,7 +138,7 @@ func limited(sources ...string) []service {
 	return out
 }
 
-// open is a service for everybody.
+// openService returns a service without source ranges.
 func open() service {
 	s := web(m(1))
 	s.name, s.at = "open", vip(1, 8080)
@@ -179,26 +179,26 @@ func assigns(w *world, p *proxy) {
 	}
 	p.apply(append(assigned(), other...)...)
 	if n := has(); n != 2 {
-		w.Fatalf("%d of 2 addresses are on the host", n)
+		w.Fatalf("got %d addresses on the host, want 2", n)
 	}
 	w.dial(vip(assignedVIP, 80)).drop()
 	w.dial(vip6(assignedVIP, 80)).drop()
 	p.apply(other...)
 	if n := has(); n != 2 {
-		w.Fatalf("%d of 2 addresses are on the host, although each is still served", n)
+		w.Fatalf("got %d addresses on the host, want 2 because both are still in use", n)
 	}
 	w.dial(vip(assignedVIP, 81)).drop()
 	p.apply()
-	w.until("the addresses are taken away", func() bool { return has() == 0 })
+	w.until("the addresses are removed", func() bool { return has() == 0 })
 	kept := assigned()
 	kept[0].at = from(w.hosts[0].frontAddress(), 8000)
 	p.apply(kept[0])
 	w.dial(kept[0].at).drop()
 	p.apply()
-	w.until("nothing is served any more", func() bool { return len(p.observe().Closing) == 0 })
+	w.until("all frontends are drained", func() bool { return len(p.observe().Closing) == 0 })
 	all, err := w.hosts[0].ns.Addresses()
 	w.must(err)
 	if !slices.Contains(all, kept[0].at.Addr()) {
-		w.Error("an address that the host had before was taken away")
+		w.Error("a preexisting host address was removed")
 	}
 }

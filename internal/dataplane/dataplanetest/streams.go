@@ -13,7 +13,7 @@ import (
 func streamFlows() []flow {
 	return []flow{
 		{
-			name: "BigStreams", says: "Big uploads and downloads arrive whole", members: 1,
+			name: "BigStreams", says: "Large uploads and downloads arrive intact", members: 1,
 			needs: func() []service { return []service{web(m(1))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1)))
@@ -26,27 +26,27 @@ func streamFlows() []flow {
 			},
 		},
 		{
-			name: "HalfClosed", says: "Either side may end its direction and go on with the other", members: 1,
+			name: "HalfClosed", says: "Either side can half-close a TCP connection", members: 1,
 			needs: func() []service { return []service{web(m(1))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1)))
-				sends(w, w.dial(vip(1, 80)), 1000) // The answer comes after the client's end.
+				sends(w, w.dial(vip(1, 80)), 1000) // The target replies after the client half-closes.
 				c := w.dial(vip(1, 80))
 				_, err := io.WriteString(c, hush)
 				w.must(err)
 				if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
-					w.Fatalf("%q, %v after the member's end, want nothing", rest, err)
+					w.Fatalf("read after the target half-closed = %q, %v, want EOF", rest, err)
 				}
 				for range 10 {
 					_, err := c.Write(make([]byte, 1000))
 					w.must(err)
 				}
 				c.Close()
-				w.until("the member has heard all", func() bool { return w.members[1].heard.Load() == 10000 })
+				w.until("the target has received all data", func() bool { return w.members[1].heard.Load() == 10000 })
 			},
 		},
 		{
-			name: "IdleConnections", says: "Two thousand idle connections live on through other things' changes", members: 2,
+			name: "IdleConnections", says: "2,000 idle connections survive unrelated configuration changes", members: 2,
 			needs: func() []service { return []service{web(m(1), m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1), m(2)))
@@ -61,7 +61,7 @@ func streamFlows() []flow {
 			},
 		},
 		{
-			name: "IdleTimeout", says: "A connection without traffic is cut after idleTimeout, one with traffic isn't", members: 1,
+			name: "IdleTimeout", says: "idleTimeout closes idle connections and keeps active ones", members: 1,
 			needs: func() []service { return []service{idling()} },
 			run: func(w *world, p *proxy) {
 				p.apply(idling())
@@ -73,27 +73,27 @@ func streamFlows() []flow {
 					_, err := idle.in.ReadByte()
 					return !timedOut(err)
 				}
-				w.until("the idle connection's end", over)
+				w.until("the idle connection is closed", over)
 				if after := time.Since(start); after < idling().front.IdleTimeout/2 {
-					w.Errorf("cut after %s, want %s", after, idling().front.IdleTimeout)
+					w.Errorf("connection closed after %s, want %s", after, idling().front.IdleTimeout)
 				}
 				w.works("the busy connection", busy)
 			},
 		},
 		{
-			name: "ProxyProtocol1", says: "PROXY protocol version 1, in health checks too", members: 1,
+			name: "ProxyProtocol1", says: "PROXY protocol version 1, including health checks", members: 1,
 			needs: func() []service { return headed(1) },
 			run:   func(w *world, p *proxy) { heads(w, p, 1) },
 		},
 		{
-			name: "ProxyProtocol2", says: "PROXY protocol version 2, in health checks too", members: 1,
+			name: "ProxyProtocol2", says: "PROXY protocol version 2, including health checks", members: 1,
 			needs: func() []service { return headed(2) },
 			run:   func(w *world, p *proxy) { heads(w, p, 2) },
 		},
 	}
 }
 
-// sends uploads that many bytes and compares checksums.
+// verifyUpload uploads size bytes and compares checksums.
 func sends(w *world, c *conn, size int64) {
 	w.Helper()
 	sum := sha256.New()
@@ -105,7 +105,7 @@ func sends(w *world, c *conn, size int64) {
 	got, err := c.in.ReadString('\n')
 	w.must(err)
 	if want := fmt.Sprintf("%d %x\n", size, sum.Sum(nil)); got != want {
-		w.Errorf("the member got %q, want %q", got, want)
+		w.Errorf("upload size and checksum = %q, want %q", got, want)
 	}
 }
 
@@ -119,7 +119,7 @@ func takes(w *world, c *conn) {
 	got, err := c.in.ReadString('\n')
 	w.must(err)
 	if want := fmt.Sprintf("%x\n", sum.Sum(nil)); got != want {
-		w.Errorf("the client got %q, want %q", want, got)
+		w.Errorf("download checksum = %q, want %q", want, got)
 	}
 }
 
@@ -129,7 +129,7 @@ func idling() service {
 	return s
 }
 
-// headed is a service over both families whose members want PROXY headers.
+// proxyProtocolServices returns an IPv4 and an IPv6 service whose targets require PROXY headers.
 func headed(version int) []service {
 	out := dualStack()
 	for i := range out {
@@ -144,20 +144,20 @@ func headed(version int) []service {
 
 func heads(w *world, p *proxy, version int) {
 	p.apply(headed(version)...)
-	w.until("the checks' first results", func() bool {
+	w.until("the targets are healthy", func() bool {
 		c := headed(version)[0].pool.Check
 		return p.verdict(c, m(1)) == lb.Healthy && p.verdict(c, m6(1)) == lb.Healthy
 	})
 	for i, at := range []netip.AddrPort{vip(1, 80), vip6(1, 80)} {
 		c := w.dialFrom([]netip.AddrPort{client(42), client6(42)}[i], at)
-		w.works("a connection with a header", c)
+		w.works("connection with a PROXY header", c)
 		if want := fmt.Sprintf("v%d %s", version, c.LocalAddr()); c.seen != want {
-			w.Errorf("the member's header says %q, want %q", c.seen, want)
+			w.Errorf("PROXY header = %q, want %q", c.seen, want)
 		}
 	}
 	c := w.dial(vip(1, 80))
 	sends(w, c, 1<<20)
 	if n := w.members[1].malformed.Load(); n > 0 {
-		w.Errorf("%d connections, checks among them, came without a header", n)
+		w.Errorf("%d connections or health checks had no PROXY header", n)
 	}
 }

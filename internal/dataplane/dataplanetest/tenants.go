@@ -11,7 +11,7 @@ import (
 func tenantFlows() []flow {
 	return []flow{
 		{
-			name: "SharedAddress", says: "Two tenants' ports on one address are strangers to each other", members: 2,
+			name: "SharedAddress", says: "Two tenants can use different ports of one address independently", members: 2,
 			needs: func() []service { return []service{web(m(1)), neighbour(m(2))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1)), neighbour(m(2)))
@@ -21,26 +21,26 @@ func tenantFlows() []flow {
 				p.apply(web(draining(m(1))), neighbour(m(2)))
 				w.turnedAway(noSource, vip(1, 80))
 				w.only(vip(1, 81), 2)
-				// The same target is another member in another tenant.
+				// Draining m2 in one tenant must not drain it in the other.
 				p.apply(web(draining(m(2)), m(1)), neighbour(m(2)))
 				w.only(vip(1, 80), 1)
 				w.only(vip(1, 81), 2)
 				p.apply(neighbour(m(2)))
 				w.unserved(noSource, vip(1, 80))
 				w.only(vip(1, 81), 2)
-				w.works("the neighbour's connection", c)
-				if n := len(p.observe().Draining["neighbour"]); n > 0 {
-					w.Errorf("%d members of the neighbour drain", n)
+				w.works("other tenant's connection", c)
+				if n := len(p.observe().Draining["neighbor"]); n > 0 {
+					w.Errorf("other tenant has %d draining targets, want 0", n)
 				}
 			},
 		},
 		{
-			name: "ImpossibleTenant", says: "A tenant's impossible input costs that port only, and no other tenant anything", members: 2,
+			name: "InvalidConfig", says: "Invalid configuration affects only its own port", members: 2,
 			needs: func() []service { return []service{web(m(1)), neighbour(m(2))} },
 			run:   impossible,
 		},
 		{
-			name: "TakenPort", says: "A port that another program of the host has is served, or refused by name at nobody else's cost", members: 2,
+			name: "PortInUse", says: "A port that another program has bound is served or reported as rejected, and other ports are unaffected", members: 2,
 			needs: func() []service { return []service{web(m(1)), neighbour(m(2))} },
 			run: func(w *world, p *proxy) {
 				lb := w.hosts[0]
@@ -60,7 +60,7 @@ func tenantFlows() []flow {
 					l.Close()
 					p.apply(both...)
 				default:
-					w.Errorf("refused: %v", refused)
+					w.Errorf("unexpected rejections: %v", refused)
 				}
 				w.only(vip(1, 80), 1)
 			},
@@ -68,14 +68,15 @@ func tenantFlows() []flow {
 	}
 }
 
-// neighbour is another tenant's service on web's address.
+// neighbor returns another tenant's service on the same address as web.
 func neighbour(members ...lb.Member) service {
 	s := web(members...)
-	s.tenant, s.name, s.at = "neighbour", "web", vip(1, 81)
+	s.tenant, s.name, s.at = "neighbor", "web", vip(1, 81)
 	return s
 }
 
-// impossible applies what no builder should make, each beside another tenant, with what Check refuses left out as a proxy does.
+// testInvalidConfig applies invalid configurations for one tenant and checks that another tenant is
+// unaffected. Like the proxy, it omits frontends that Check rejects.
 func impossible(w *world, p *proxy) {
 	bad := map[string]func(*lb.Snapshot){
 		"no such protocol": func(s *lb.Snapshot) { s.Frontends[0].ID.Protocol = "QUIC" },
@@ -86,10 +87,10 @@ func impossible(w *world, p *proxy) {
 				p.Port = 0
 			}
 		},
-		"members of the other family": func(s *lb.Snapshot) { s.Groups["web"].Members = []lb.Member{m6(1)} },
-		"a member without address":    func(s *lb.Snapshot) { s.Groups["web"].Members[0].Address = netip.Addr{} },
-		"a member that is no host":    func(s *lb.Snapshot) { s.Groups["web"].Members[0].Address = netip.MustParseAddr("255.255.255.255") },
-		"absurd weights":              func(s *lb.Snapshot) { s.Groups["web"].Members[0].Weight = 1 << 40 },
+		"targets of the other IP family":  func(s *lb.Snapshot) { s.Groups["web"].Members = []lb.Member{m6(1)} },
+		"target without an address":       func(s *lb.Snapshot) { s.Groups["web"].Members[0].Address = netip.Addr{} },
+		"target with a broadcast address": func(s *lb.Snapshot) { s.Groups["web"].Members[0].Address = netip.MustParseAddr("255.255.255.255") },
+		"huge weight":                     func(s *lb.Snapshot) { s.Groups["web"].Members[0].Weight = 1 << 40 },
 	}
 	p.apply(web(m(1)), neighbour(m(2)))
 	c := w.dial(vip(1, 81))
@@ -101,20 +102,20 @@ func impossible(w *world, p *proxy) {
 		out := p.applyProgram(next).Outcome
 		for _, problem := range out.Refused {
 			if problem.Object.Namespace != string(shop) {
-				w.Errorf("%s: refused is %v", name, problem)
+				w.Errorf("%s: another tenant's frontend was rejected: %v", name, problem)
 			}
 		}
 		w.Log("with ", name)
 		w.only(vip(1, 81), 2)
-		w.works("the neighbour's connection", c)
-		for _, n := range []int{1, 2} { // All is well again, for later changes too.
+		w.works("other tenant's connection", c)
+		for _, n := range []int{1, 2} { // Valid configurations must work again afterward.
 			p.apply(web(m(n)), neighbour(m(2)))
 			w.only(vip(1, 80), n)
 		}
 	}
 }
 
-// without is the Program less the ports that are refused.
+// removeRejected removes the rejected frontends from p and returns p.
 func without(p *lb.Program, problems []lb.Problem) *lb.Program {
 	for _, s := range p.Tenants {
 		s.Frontends = slices.DeleteFunc(s.Frontends, func(f *lb.Frontend) bool {

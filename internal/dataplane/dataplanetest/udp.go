@@ -11,7 +11,7 @@ import (
 func udpFlows() []flow {
 	return []flow{
 		{
-			name: "UDPNoMembers", says: "A UDP port without members answers nothing", members: 1,
+			name: "UDPNoTargets", says: "A UDP port without targets does not reply", members: 1,
 			needs: func() []service { return []service{dns()} },
 			run: func(w *world, p *proxy) {
 				p.apply(dns())
@@ -24,7 +24,7 @@ func udpFlows() []flow {
 			},
 		},
 		{
-			name: "UDP", says: "UDP: flows spread over the members, and each stays on its member", members: 3,
+			name: "UDP", says: "UDP flows are distributed across targets, and each flow keeps its target", members: 3,
 			needs: func() []service { return []service{dns(m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				p.apply(dns(m(1), m(2), m(3)))
@@ -40,7 +40,7 @@ func udpFlows() []flow {
 			},
 		},
 		{
-			name: "UDPSources", says: "UDP: only clients in sourceRanges are served", members: 1,
+			name: "UDPSources", says: "sourceRanges restricts UDP clients", members: 1,
 			needs: func() []service { return []service{dnsFor("10.2.0.0/24")} },
 			run: func(w *world, p *proxy) {
 				p.apply(dnsFor("10.2.0.0/24"))
@@ -50,30 +50,30 @@ func udpFlows() []flow {
 			},
 		},
 		{
-			name: "UDPDeadMember", says: "UDP: flows of a dead member go to another with the next datagram", members: 3,
+			name: "UDPDeadTarget", says: "UDP flows of a failed target move to another target with the next datagram", members: 3,
 			needs: func() []service { return []service{checkedDNS(m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				s := checkedDNS(m(1), m(2), m(3))
 				p.apply(s)
 				flows := flowsOf(w, vip(1, 53), 60)
 				w.members[1].die()
-				w.until("the check finds m1 dead", func() bool { return p.verdict(s.pool.Check, m(1)) == lb.Unhealthy })
+				w.until("m1 is unhealthy", func() bool { return p.verdict(s.pool.Check, m(1)) == lb.Unhealthy })
 				moved := 0
 				for c, was := range flows {
 					who := was
-					if was == "m1" { // Its member is known to be dead: no more than the datagram on its way may be lost.
+					if was == "m1" { // m1 is unhealthy, so this flow must move.
 						who, _ = w.answers(c)
 						moved++
 					} else {
 						who, _ = w.answers(c)
 					}
 					if (was == "m1") == (who == was) {
-						w.Errorf("a flow of %s is answered by %s", was, who)
+						w.Errorf("flow on %s is now on %s, want exactly the flows on m1 to move", was, who)
 					}
 				}
 				w.members[1].run()
-				w.until("the check finds m1 alive", func() bool { return p.verdict(s.pool.Check, m(1)) == lb.Healthy })
-				w.until("new flows of m1", func() bool {
+				w.until("m1 is healthy", func() bool { return p.verdict(s.pool.Check, m(1)) == lb.Healthy })
+				w.until("m1 receives new flows", func() bool {
 					who, _ := w.answers(w.packetsFrom(noSource, vip(1, 53)))
 					return who == "m1"
 				})
@@ -83,7 +83,7 @@ func udpFlows() []flow {
 			},
 		},
 		{
-			name: "UDPDrain", says: "UDP: flows of a draining member stay until its drain is over, then go to another; new ones go elsewhere", members: 3,
+			name: "UDPDrain", says: "A draining target gets no new UDP flows and keeps existing ones until the drain timeout", members: 3,
 			needs: func() []service { return []service{dns(m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				p.apply(dns(m(1), m(2), m(3)))
@@ -94,20 +94,20 @@ func udpFlows() []flow {
 				stay(w, flows, nil)
 				for c, who := range flowsOf(w, vip(1, 53), 30) {
 					if who == "m1" {
-						w.Errorf("a new flow (%s) went to a draining member", c.LocalAddr())
+						w.Errorf("new flow from %s reached a draining target", c.LocalAddr())
 					}
 				}
 				if p.draining(shop, m(1)) == 0 {
-					w.until("its flows are counted", func() bool { return p.draining(shop, m(1)) > 0 })
+					w.until("the flows on m1 are counted", func() bool { return p.draining(shop, m(1)) > 0 })
 				}
 				leaving.DrainFor = time.Millisecond
 				p.apply(dns(leaving, m(2), m(3)))
 				for c, was := range flows {
 					if was == "m1" {
-						w.until("its flows are elsewhere", func() bool { who, _ := w.answers(c); return who != "m1" })
+						w.until("the flow has moved off m1", func() bool { who, _ := w.answers(c); return who != "m1" })
 					}
 				}
-				w.until("m1 is gone", func() bool { return p.draining(shop, m(1)) == 0 })
+				w.until("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
 			},
 		},
 	}
@@ -125,14 +125,14 @@ func dnsFor(sources string) service {
 	return s
 }
 
-// checkedDNS has its members checked over TCP.
+// checkedDNS returns a UDP service with a TCP health check.
 func checkedDNS(members ...lb.Member) service {
 	s := dns(members...)
 	s.pool.Check = quickTCP
 	return s
 }
 
-// flowsOf opens that many flows, each with the member that answers.
+// openFlows opens n UDP flows and returns the target of each.
 func flowsOf(w *world, to netip.AddrPort, n int) map[*packets]string {
 	w.Helper()
 	out := map[*packets]string{}
@@ -143,7 +143,8 @@ func flowsOf(w *world, to netip.AddrPort, n int) map[*packets]string {
 	return out
 }
 
-// stay asserts that flows are where they were; those of which moves says so may be elsewhere.
+// expectFlowsUnmoved checks that each flow keeps its target, unless the optional mayMove returns
+// true for that target.
 func stay(w *world, flows map[*packets]string, moves func(was string) bool) {
 	w.Helper()
 	for c, was := range flows {

@@ -1,7 +1,8 @@
-// Package hostaddr puts addresses on this host's loopback interface and takes
-// them away again. The kernel keeps beside each that Fairlead put it
-// (IFA_PROTO, as `ip address` prints it) and which of those that may do so on
-// one host (as its metric, which says nothing for an address of one host). So
-// an address of somebody else is left alone, and one that a former process left
-// behind is known again. It needs CAP_NET_ADMIN to change anything, and nothing to look.
+// Package hostaddr adds and removes addresses on the host's loopback interface.
+//
+// Each address is labeled in the kernel: IFA_PROTO identifies Fairlead, and the metric, which has
+// no effect on a single-host address, identifies the Owner. A process can therefore recognize the
+// addresses that its predecessor added and leave all others alone.
+//
+// Changing addresses requires CAP_NET_ADMIN. Listing them requires no privileges.
 package hostaddr

@@ -13,32 +13,34 @@ import (
 )
 
 const (
-	// ifaProto names who put an address, protoFairlead us; ifaMetric has the Owner.
+	// The attribute ifaProto records which program added an address, and protoFairlead is Fairlead's
+	// value for it. The attribute ifaMetric stores the Owner.
 	ifaProto      = 11
 	protoFairlead = 0xfa
 	ifaMetric     = unix.IFA_RT_PRIORITY
-	// loopback: the kernel gives lo the first index of each network namespace.
+	// loopback is the interface index of lo, which is the same in every network namespace.
 	loopback = 1
 )
 
-// Owner is who puts addresses on a host. It works in the network namespace of the calling thread.
+// Owner identifies a component that adds addresses to the host. Its methods act on the network
+// namespace of the calling thread.
 type Owner uint32
 
-// OwnerOf is the owner of a name. It is the same for each process that says the same name.
+// OwnerOf derives an Owner from name. The result is the same in every process.
 func OwnerOf(name string) Owner {
 	h := fnv.New32a()
 	h.Write([]byte(name))
-	return Owner(max(h.Sum32(), 1)) // The kernel does not keep 0.
+	return Owner(max(h.Sum32(), 1)) // The kernel does not store a metric of 0.
 }
 
-// List returns the addresses of this host's interfaces; true: of those that o put.
+// List returns the addresses of all interfaces. The map value is true if o added the address.
 func (o Owner) List() (map[netip.Addr]bool, error) {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	for range 5 { // It changes meanwhile.
+	for range 5 { // Retry if the addresses change during the dump.
 		var out map[netip.Addr]bool
 		if out, err = o.list(c); !errors.Is(err, nl.ErrInterrupted) {
 			return out, err
@@ -66,7 +68,7 @@ func (o Owner) list(c *nl.Conn) (map[netip.Addr]bool, error) {
 				}
 			}
 		}
-		if local.IsValid() { // Of a point-to-point link IFA_ADDRESS is the other end.
+		if local.IsValid() { // On a point-to-point link, IFA_ADDRESS is the peer's address.
 			address = local
 		}
 		out[address] = out[address] || fairlead && owner == o
@@ -78,18 +80,18 @@ func (o Owner) list(c *nl.Conn) (map[netip.Addr]bool, error) {
 	return out, nil
 }
 
-// Put adds an address to lo. One that is there already is no error.
+// Add adds an address to lo. It returns nil if the address already exists.
 func (o Owner) Put(a netip.Addr) error {
 	if err := o.change(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, a); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("putting address %s on lo: %w", a, err)
+		return fmt.Errorf("adding address %s to interface lo: %w", a, err)
 	}
 	return nil
 }
 
-// Take removes an address from lo. One that is not there is no error.
+// Remove removes an address from lo. It returns nil if the address does not exist.
 func (o Owner) Take(a netip.Addr) error {
 	if err := o.change(unix.RTM_DELADDR, 0, a); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("taking address %s from lo: %w", a, err)
+		return fmt.Errorf("removing address %s from interface lo: %w", a, err)
 	}
 	return nil
 }
@@ -103,7 +105,7 @@ func (o Owner) change(what, flags uint16, a netip.Addr) error {
 	head := make([]byte, unix.SizeofIfAddrmsg) // family, prefix length, flags, scope, index of the interface
 	head[0], head[1] = unix.AF_INET, byte(a.BitLen())
 	if !a.Is4() {
-		head[0], head[2] = unix.AF_INET6, unix.IFA_F_NODAD // lo has no neighbours who could have it
+		head[0], head[2] = unix.AF_INET6, unix.IFA_F_NODAD // lo needs no duplicate address detection.
 	}
 	binary.NativeEndian.PutUint32(head[4:], loopback)
 	var attrs nl.Attrs
@@ -112,7 +114,8 @@ func (o Owner) change(what, flags uint16, a netip.Addr) error {
 	attrs.U8(ifaProto, protoFairlead)
 	attrs.Bytes(ifaMetric, binary.NativeEndian.AppendUint32(nil, uint32(o)))
 	if !a.Is4() {
-		// Preferred never, valid for ever: this host must not speak from it by itself.
+		// Set the preferred lifetime to zero and the valid lifetime to infinity, so that the kernel
+		// does not choose this address as the source of outgoing connections.
 		forever := make([]byte, 16)
 		binary.NativeEndian.PutUint32(forever[4:], 1<<32-1)
 		attrs.Bytes(unix.IFA_CACHEINFO, forever)
@@ -120,7 +123,7 @@ func (o Owner) change(what, flags uint16, a netip.Addr) error {
 	return c.Do(what, flags, head, attrs)
 }
 
-// Forbidden says that this process lacks the right to change addresses.
+// IsPermission reports whether err means that the process is not permitted to change addresses.
 func Forbidden(err error) bool {
 	return errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EACCES)
 }

@@ -31,7 +31,7 @@ func TestAddressesComeAndGo(t *testing.T) {
 			ours, there := got[a]
 			wantOurs, wantThere := want[a]
 			if there != wantThere || ours != wantOurs {
-				t.Errorf("%s: %s is there: %t, ours: %t; want %t, %t", when, a, there, ours, wantThere, wantOurs)
+				t.Errorf("%s: address %s: got exists=%t, owned=%t, want %t, %t", when, a, there, ours, wantThere, wantOurs)
 			}
 		}
 	}
@@ -43,9 +43,9 @@ func TestAddressesComeAndGo(t *testing.T) {
 				}
 			}
 		}
-		expect("put", map[netip.Addr]bool{theirs: false, four: true, six: true})
+		expect("after Add", map[netip.Addr]bool{theirs: false, four: true, six: true})
 		if got, err := other.List(); err != nil || got[four] || got[six] {
-			t.Errorf("another takes them for its own: %v, %v", got, err)
+			t.Errorf("List() for another owner = %v, %v, want no owned addresses", got, err)
 		}
 		for range 2 {
 			for _, a := range []netip.Addr{four, six} {
@@ -54,7 +54,7 @@ func TestAddressesComeAndGo(t *testing.T) {
 				}
 			}
 		}
-		expect("taken", map[netip.Addr]bool{theirs: false})
+		expect("after Remove", map[netip.Addr]bool{theirs: false})
 		return nil
 	}); err != nil {
 		t.Fatal(err)

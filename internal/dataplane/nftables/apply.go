@@ -13,11 +13,12 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// mostRefused bounds how many objects that the kernel refuses are told apart at one Apply. Beyond, a tenant with one more
-// keeps all that it has as it is.
+// maxRejections limits how many objects rejected by the kernel one Apply call skips individually.
+// Beyond the limit, Apply skips all changes of the tenants that had a rejection.
 const mostRefused = 50
 
-// Recover implements dataplane.Dataplane: it reads what a former process left in the kernel.
+// Recover implements dataplane.Dataplane. It reads the table that a previous process left in the
+// kernel.
 func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.Drift, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -46,7 +47,8 @@ func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.
 	return drift, nil
 }
 
-// begin reads what runs, and starts to watch connections.
+// ensureStarted reads the kernel's state and starts the background goroutine, unless it has already
+// done so.
 func (d *Dataplane) begin() error {
 	if d.begun {
 		return nil
@@ -75,7 +77,8 @@ func (d *Dataplane) begin() error {
 	return nil
 }
 
-// reread makes what the kernel has ours to know, whatever was believed before. What is wanted is to be worked out anew.
+// reload replaces the cached kernel state with a fresh read of the table. The caller must then
+// rebuild the desired state.
 func (d *Dataplane) reread() error {
 	r, err := d.layout.read(d.tables)
 	if err != nil {
@@ -140,7 +143,8 @@ func (d *Dataplane) reread() error {
 	return nil
 }
 
-// Apply implements dataplane.Dataplane. It costs in proportion to changes, but the first time and after an error.
+// Apply implements dataplane.Dataplane. Its cost is proportional to the size of changes, except
+// that the first call and a call after an error process the whole configuration.
 func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Changes) (dataplane.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return dataplane.Outcome{}, err
@@ -177,12 +181,12 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Chan
 	d.assign()
 	out := dataplane.Outcome{How: dataplane.None, Refused: d.problems()}
 	if !changes.Empty() || len(gone.routes)+len(gone.slots) > 0 || again > len(d.refused) {
-		out.How, out.Because = dataplane.Hot, cmp.Or(changes.String(), "what ran was not what was wanted")
+		out.How, out.Because = dataplane.Hot, cmp.Or(changes.String(), "the nftables table differed from the desired configuration")
 	}
 	return out, nil
 }
 
-// retryRefused has what could not be served tried again.
+// retryRejected includes the previously rejected frontends in the next commit.
 func (d *Dataplane) retryRefused() {
 	for id := range d.refused {
 		if f := d.frontends[id]; f != nil && f.pool != nil && f.pool.spread != nil {
@@ -192,22 +196,25 @@ func (d *Dataplane) retryRefused() {
 	}
 }
 
-// departed is what was committed out of the table: connections may still go by it.
+// replacedState holds the routes and slots that a commit replaced or removed. Open connections may
+// still depend on them.
 type departed struct {
 	routes map[*socket]*route
 	slots  []departedSlots
-	// sockets are all that were touched.
+	// sockets lists all sockets that the commit updated.
 	sockets []*socket
 }
 
-// commitAll puts what is dirty in effect. What the kernel refuses stays as it is, and is named as a problem; the rest
-// goes through. Where that is too much, all of the tenants that it belongs to stays.
+// commitAll writes all pending changes to the kernel. If the kernel rejects an object, commitAll
+// records a problem for it and retries without that change. After maxRejections, it skips all
+// changes of the affected tenants.
 func (d *Dataplane) commitAll(next *lb.Program) (departed, error) {
 	reread := false
 	blamed := map[lb.TenantID]bool{}
 	for n := range mostRefused + len(next.Tenants) + 1 {
 		if err := d.commitUnused(); err != nil {
-			d.log.Info("spreads could not be put in beforehand", "err", err) // They come with the rest, which says why.
+			// The main transaction below includes these slot tables and reports the error.
+			d.log.Info("failed to preload target maps; retrying in the main nftables transaction", "err", err)
 		}
 		c := d.change()
 		if c.empty() {
@@ -219,11 +226,12 @@ func (d *Dataplane) commitAll(next *lb.Program) (departed, error) {
 		}
 		var r *refused
 		if !errors.As(err, &r) {
-			return departed{}, fmt.Errorf("changing table inet %s: %w", d.layout.table, err)
+			return departed{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
 		}
 		if !reread {
-			// Somebody else may have changed our table: look, before anybody is blamed.
-			d.log.Info("change refused; looking at what runs", "table", d.layout.table, "err", err)
+			// Another program may have modified the table. Reload it before attributing the error to a
+			// tenant.
+			d.log.Info("kernel rejected an nftables update; reloading the table and retrying", "table", d.layout.table, "err", err)
 			reread = true
 			if err := d.reread(); err != nil {
 				return departed{}, err
@@ -235,21 +243,23 @@ func (d *Dataplane) commitAll(next *lb.Program) (departed, error) {
 		}
 		tenant, ok := d.blame(r.owner, refusalOf(r))
 		if !ok {
-			return departed{}, fmt.Errorf("changing table inet %s: %w", d.layout.table, err)
+			return departed{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
 		}
 		blamed[tenant] = true
 		if n >= mostRefused-1 {
 			d.blameAll(blamed, refusalOf(r))
 		}
 	}
-	return departed{}, fmt.Errorf("changing table inet %s: the kernel refuses more than %d objects", d.layout.table, mostRefused)
+	return departed{}, fmt.Errorf("updating nftables table inet %s: the kernel rejected more than %d objects", d.layout.table, mostRefused)
 }
 
-// spreadsAtOnce bounds how many new spreads one transaction has: the kernel holds all of it twice for a moment.
+// slotTableBatchSize limits the new slot tables per transaction, because the kernel briefly holds
+// two copies of a transaction in memory.
 const spreadsAtOnce = 500
 
-// commitUnused puts in new spreads by themselves where there are many: no frontend goes by them yet, so nobody sees
-// that they come bit by bit. A table that takes another one's place comes whole.
+// preloadSlotTables commits new slot tables in batches if there are too many for one transaction.
+// This does not affect traffic, because no frontend refers to them yet. It does nothing if the
+// whole nftables table is being replaced, which must be atomic.
 func (d *Dataplane) commitUnused() error {
 	if d.replace || len(d.dirty.spreads) <= spreadsAtOnce {
 		return nil
@@ -289,10 +299,11 @@ func (d *Dataplane) commitUnused() error {
 }
 
 func refusalOf(r *refused) string {
-	return fmt.Sprintf("the kernel of this host refuses it: %v; the operator of the proxies must look why", errors.Unwrap(r.err))
+	return fmt.Sprintf("the kernel on the proxy host rejected the nftables update: %v; contact the load balancer administrator", errors.Unwrap(r.err))
 }
 
-// blame leaves what the kernel refuses as it is, and says whose that was; false: it named nothing that could be left.
+// revertRejected discards the pending change to o and reports the affected frontends as rejected.
+// It returns o's tenant, or false if o has no change that can be discarded.
 func (d *Dataplane) blame(o owner, message string) (lb.TenantID, bool) {
 	switch s, g := o.socket, o.spread; {
 	case s != nil && s.want != nil:
@@ -315,7 +326,8 @@ func (d *Dataplane) blame(o owner, message string) (lb.TenantID, bool) {
 	return "", false
 }
 
-// blameAll leaves all that these tenants have as it is.
+// revertTenants discards the pending changes of the given tenants and reports their changed
+// frontends as rejected.
 func (d *Dataplane) blameAll(tenants map[lb.TenantID]bool, message string) {
 	for s := range d.dirty.spreads {
 		if len(s.pools) > 0 && tenants[s.key.Tenant] && !slices.Equal(s.want, s.have) {
@@ -329,19 +341,19 @@ func (d *Dataplane) blameAll(tenants map[lb.TenantID]bool, message string) {
 	}
 }
 
-// same says that the kernel has nothing to change from one to the other.
+// equal reports whether both routes produce the same set elements.
 func (r *route) same(have *route) bool {
 	return have != nil && r.open == have.open && r.admitted == have.admitted && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
 		r.limited == have.limited && r.comment == have.comment && slices.Equal(r.sources, have.sources)
 }
 
-// unwant has a socket served as it was.
+// revertSocket discards the pending change to s, so that it keeps its current route.
 func (d *Dataplane) unwant(s *socket) {
 	s.want = s.have
 	d.hold(s)
 }
 
-// change collects what is dirty.
+// buildChange collects the updates for all dirty objects into one transaction.
 func (d *Dataplane) change() *change {
 	c := newChange(d.layout)
 	c.whole, c.remove = d.missing, d.replace
@@ -358,7 +370,7 @@ func (d *Dataplane) change() *change {
 		if a.wantAssigned && !d.assigned.ours[a.at] {
 			host, err := hostAddresses()
 			_, owned := host[a.at]
-			a.wantAssigned = err == nil && !owned // assign reports the error
+			a.wantAssigned = err == nil && !owned // syncHostAddresses reports the error.
 		}
 		c.update(d.layout.of(a.at).assigned, a.at.AsSlice(), a.haveAssigned, a.wantAssigned)
 	}
@@ -371,7 +383,8 @@ func (d *Dataplane) change() *change {
 	return c
 }
 
-// committed notes that the kernel has what is wanted, and returns what it had instead.
+// markCommitted records that the kernel now has the desired state, and returns the state that was
+// replaced.
 func (d *Dataplane) committed() departed {
 	gone := departed{routes: map[*socket]*route{}}
 	for s := range d.dirty.spreads {
@@ -410,7 +423,7 @@ func (d *Dataplane) committed() departed {
 			delete(d.targets, t.port)
 		}
 	}
-	// assign looks at the addresses that changed.
+	// Queue the changed addresses for syncHostAddresses.
 	for a := range d.dirty.vips {
 		d.assigned.look[a.at] = struct{}{}
 	}
@@ -419,7 +432,8 @@ func (d *Dataplane) committed() departed {
 	return gone
 }
 
-// checkHost looks whether packets go through this host, and how lost connections end. It changes nothing.
+// checkHost reads the host's sysctls. It records the IP families that have forwarding disabled, and
+// warns if conntrack ignores mid-stream packets.
 func (d *Dataplane) checkHost() error {
 	const loose = "net.netfilter.nf_conntrack_tcp_loose"
 	v, err := d.ns.sysctls(loose, forwarding4, forwarding6)
@@ -427,7 +441,7 @@ func (d *Dataplane) checkHost() error {
 		return err
 	}
 	if !d.begun && v[loose] == "0" {
-		d.log.Warn("clients in the middle of a connection that is unknown here are not reset but left to time out; set the sysctl to 1", "sysctl", loose)
+		d.log.Warn("TCP connections without a conntrack entry will time out instead of being reset; set the sysctl to 1", "sysctl", loose)
 	}
 	d.closedTo = map[*family]string{}
 	for f, name := range map[*family]string{d.layout.v4: forwarding4, d.layout.v6: forwarding6} {

@@ -8,11 +8,11 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 )
 
-// assigned are the addresses that we put on this host.
+// hostAddressState tracks the load balancer addresses that the data plane added to the host.
 type assigned struct {
 	owner hostaddr.Owner
 	ours  map[netip.Addr]bool
-	// look are those of which it may have to change.
+	// pending holds the addresses that may need to be added or removed.
 	look map[netip.Addr]struct{}
 }
 
@@ -20,7 +20,7 @@ func newAssigned(table string) assigned {
 	return assigned{owner: hostaddr.OwnerOf("nftables " + table), ours: map[netip.Addr]bool{}, look: map[netip.Addr]struct{}{}}
 }
 
-// readAssigned finds what a former process put.
+// loadHostAddresses finds the addresses that a previous process added to the host.
 func (d *Dataplane) readAssigned() error {
 	clear(d.assigned.ours)
 	host, err := d.addresses()
@@ -37,7 +37,8 @@ func (d *Dataplane) readAssigned() error {
 	return nil
 }
 
-// addresses are all of the host; true: those that this table's processes put there.
+// listHostAddresses returns all addresses of the host. The map value is true if a data plane with
+// the same table name added the address.
 func (d *Dataplane) addresses() (host map[netip.Addr]bool, err error) {
 	err = d.ns.do(func() (err error) {
 		host, err = d.assigned.owner.List()
@@ -46,7 +47,8 @@ func (d *Dataplane) addresses() (host map[netip.Addr]bool, err error) {
 	return host, err
 }
 
-// assign puts addresses on this host that are wanted there and takes away those of ours that are not.
+// syncHostAddresses adds missing load balancer addresses to the host and removes those that are no
+// longer needed.
 func (d *Dataplane) assign() {
 	var put, take []netip.Addr
 	for a := range d.assigned.look {
@@ -70,18 +72,19 @@ func (d *Dataplane) assign() {
 		return nil
 	})
 	if err != nil {
-		d.log.Error("addresses of this host can't be changed", "err", err)
+		d.log.Error("failed to update the host's addresses", "err", err)
 	}
 }
 
-// put is called on a thread in the namespace, as is take. What can't be done is tried again.
+// addHostAddresses adds addresses to the host. An address that fails stays pending and is retried.
+// Like removeHostAddresses, it must run in the data plane's network namespace.
 func (d *Dataplane) put(addresses []netip.Addr) {
 	if len(addresses) == 0 {
 		return
 	}
 	host, err := d.assigned.owner.List()
 	for _, a := range addresses {
-		if _, there := host[a]; there { // It is this host's already, by somebody else's hand: it stays when we go.
+		if _, there := host[a]; there { // Another program added the address, so never remove it.
 			delete(d.assigned.look, a)
 			continue
 		}
@@ -95,19 +98,19 @@ func (d *Dataplane) put(addresses []netip.Addr) {
 		}
 		d.assigned.ours[a] = true
 		delete(d.assigned.look, a)
-		d.log.Info("address put on this host", "address", a.String())
+		d.log.Info("added address to the host", "address", a.String())
 	}
 }
 
 func (d *Dataplane) take(addresses []netip.Addr) {
 	for _, a := range addresses {
 		if err := d.assigned.owner.Take(a); err != nil {
-			d.log.Error("address can't be taken away from this host", "address", a.String(), "err", err)
+			d.log.Error("failed to remove address from the host", "address", a.String(), "err", err)
 			continue
 		}
 		delete(d.assigned.ours, a)
 		delete(d.assigned.look, a)
-		d.log.Info("address taken away from this host", "address", a.String())
+		d.log.Info("removed address from the host", "address", a.String())
 	}
 }
 
@@ -128,11 +131,11 @@ func (d *Dataplane) unassignAll() error {
 	})
 }
 
-// refuseAddress names the frontends that wait for an address.
+// rejectAddress rejects the frontends that need address a on the host.
 func (d *Dataplane) refuseAddress(a netip.Addr, err error) {
 	for id, f := range d.frontends {
 		if id.Address == a && f.f.Assign {
-			d.refuse(id, reasonAddressNotLocal, fmt.Sprintf("%s can't be put on this host: %v; the operator of the proxies must look why", a, err))
+			d.refuse(id, reasonAddressNotLocal, fmt.Sprintf("failed to add address %s to the proxy host: %v; contact the load balancer administrator", a, err))
 		}
 	}
 }

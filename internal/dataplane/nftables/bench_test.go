@@ -13,10 +13,11 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-// fleet is n frontends of n/100 tenants, each over one group of some nodes.
+// fleet returns a configuration with n frontends, 100 per tenant. Each tenant has one group of
+// nodes.
 func fleet(n, nodes int) *lb.Program { return fleetBy(n, nodes, 100) }
 
-// fleetBy is n frontends of n/share tenants.
+// fleetBy is like fleet, with perTenant frontends for each tenant.
 func fleetBy(n, nodes, share int) *lb.Program {
 	b := newProgram()
 	for i := range n {
@@ -37,7 +38,7 @@ func fleetBy(n, nodes, share int) *lb.Program {
 	return b.done()
 }
 
-// without is p with the first member of the first tenant's group draining.
+// withDrainingTarget returns a copy of p in which the first tenant's first target is draining.
 func without(p *lb.Program) *lb.Program {
 	next := *p
 	next.Tenants = map[lb.TenantID]*lb.Snapshot{}
@@ -53,7 +54,7 @@ func without(p *lb.Program) *lb.Program {
 	return &next
 }
 
-// fewer is p without the first tenant's first frontend.
+// withoutFirstFrontend returns a copy of p without the first tenant's first frontend.
 func fewer(p *lb.Program) *lb.Program {
 	next := *p
 	next.Tenants = map[lb.TenantID]*lb.Snapshot{}
@@ -115,7 +116,8 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// BenchmarkLoadWithNothingShared is the worst case: each frontend has a group of its own.
+// BenchmarkLoadWithNothingShared measures the worst case, in which each frontend has its own target
+// group.
 func BenchmarkLoadWithNothingShared(b *testing.B) {
 	p := fleetBy(10000, 3, 1)
 	for b.Loop() {

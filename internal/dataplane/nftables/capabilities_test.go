@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// capabilities by their names in manifests; those of units begin with CAP_.
+// capabilities maps the capability names used in Kubernetes manifests to their numbers.
 var capabilities = map[string]uintptr{"NET_ADMIN": unix.CAP_NET_ADMIN, "NET_RAW": unix.CAP_NET_RAW, "SYS_ADMIN": unix.CAP_SYS_ADMIN}
 
-// granted are those that a file of config/ gives a proxy with this data plane.
+// grantedCapabilities returns the capabilities that a file in config/ grants to the proxy.
 func granted(t *testing.T, file, pattern string) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../../config", file))
@@ -26,35 +26,35 @@ func granted(t *testing.T, file, pattern string) []string {
 	}
 	found := regexp.MustCompile(pattern).FindSubmatch(text)
 	if found == nil {
-		t.Fatalf("%s has no %s", file, pattern)
+		t.Fatalf("%s does not match %s", file, pattern)
 	}
 	names := strings.Fields(strings.NewReplacer(",", " ", "CAP_", "").Replace(string(found[1])))
 	slices.Sort(names)
 	return names
 }
 
-// With what the DaemonSet and the unit give, and nothing more, all goes that a proxy does: rules, addresses on the host, segments into
-// connections that are cut, counters, another network namespace. Without NET_RAW connections aren't cut.
-func TestTheManifestsCapabilitiesSuffice(t *testing.T) {
+// The data plane must work with only the capabilities that the DaemonSet and the systemd unit
+// grant. The test also verifies that NET_RAW is required.
+func TestManifestCapabilitiesAreSufficient(t *testing.T) {
 	given := granted(t, "proxy/proxy.yaml", `capabilities: \{drop: \[ALL\], add: \[([^\]]*)\]\}`)
 	if unit := granted(t, "systemd/fairlead-proxy.service", `(?m)^CapabilityBoundingSet=(.*)$`); !slices.Equal(given, unit) {
-		t.Errorf("the DaemonSet gives %q, the unit %q", given, unit)
+		t.Errorf("DaemonSet grants %q and systemd unit grants %q, want the same", given, unit)
 	}
-	const cut = "TestDrainingMembersConnectionsAreCutInTime"
-	work := []string{"TestConnectionsSpreadOverMembers", "TestUDP", "TestIPv6", "TestAddressesArePutOnTheHostAndTakenAway", "TestAnotherNamespaceIsServedByItsPath",
-		"TestMetricsAreReadFromTheKernel", "TestARestartChangesNothing", "TestAnotherProxysConnectionsAreResetAtOnce", cut}
+	const cut = "TestDrainTimeoutTerminatesConnections"
+	work := []string{"TestConnectionsAreDistributed", "TestUDP", "TestIPv6", "TestHostAddressesAreAddedAndRemoved", "TestNamespaceOptionAcceptsPath",
+		"TestMetricsAreReadFromTheKernel", "TestRestartLeavesTableUnchanged", "TestFailoverResetsMasqueradedConnections", cut}
 	if said, err := underCapabilities(t, given, work); err != nil {
 		t.Errorf("with %q: %v\n%s", given, err, said)
 	} else if passed := strings.Count(said, "--- PASS: Test"); passed < len(work) {
-		t.Errorf("with %q %d of %d tests ran:\n%s", given, passed, len(work), said)
+		t.Errorf("with %q: got %d passed tests, want %d:\n%s", given, passed, len(work), said)
 	}
 	without := slices.DeleteFunc(slices.Clone(given), func(n string) bool { return n == "NET_RAW" })
 	if said, err := underCapabilities(t, without, []string{cut}); err == nil {
-		t.Errorf("NET_RAW is not needed:\n%s", said)
+		t.Errorf("test passed without NET_RAW, want a failure:\n%s", said)
 	}
 }
 
-// underCapabilities runs tests of this program in a process that has no other capabilities, though it is root.
+// runWithCapabilities runs the given tests in a child process that has only the named capabilities.
 func underCapabilities(t *testing.T, names, tests []string) (said string, err error) {
 	t.Helper()
 	var drop []uintptr

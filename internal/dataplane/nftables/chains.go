@@ -11,19 +11,19 @@ const (
 	chainNobody  = "nobody"
 	chainDenied  = "denied"
 	chainAstray  = "astray"
-	chainCut     = "cut"
+	chainCut     = "terminate"
 	chainInvalid = "invalid"
-	chainHide    = "hide"
+	chainHide    = "source_nat"
 )
 
 func reset() *expr.Reject {
 	return &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}
 }
 
-// plainChains are those that others go to.
+// regularChains returns the chains that have no hook and are only reached from other chains.
 func (l *layout) plainChains(w *rules) []chain {
 	out := []chain{
-		// Nobody serves what this client asks for: an unknown port, or a frontend without members.
+		// Reject connections to an unallocated port or to a frontend without targets.
 		{name: chainNobody, rules: [][]expr.Any{
 			join([]expr.Any{count(counterNobody)}, isTCP(), []expr.Any{reset()}),
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}},
@@ -31,12 +31,12 @@ func (l *layout) plainChains(w *rules) []chain {
 		{name: chainDenied, rules: [][]expr.Any{
 			{count(counterDenied), &expr.Verdict{Kind: expr.VerdictDrop}},
 		}},
-		// In the middle of a TCP connection that is unknown: it was cut, or timed out.
+		// Reset TCP connections whose conntrack entry was deleted or has expired.
 		{name: chainAstray, rules: [][]expr.Any{
 			join([]expr.Any{count(counterAstray)}, isTCP(), []expr.Any{reset()}),
 		}},
 		{name: chainCut, rules: cutRules()},
-		// A member sees this host, not the client. What is not ours stays as it is.
+		// Masquerade Fairlead's connections, so that targets see this host's address as the source.
 		{name: chainHide, rules: [][]expr.Any{
 			join(markBits(markMask|markKeep, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
 		}},
@@ -46,8 +46,9 @@ func (l *layout) plainChains(w *rules) []chain {
 		invalid.rules = append(invalid.rules,
 			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
 			join(destinationIsLocal(expr.CmpOpNeq), f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop})),
-			// On the host's own address, drop for allocated ports only. Setting the port serves as a
-			// membership test, which maps do not support before Linux 6.5.
+			// If the address belongs to the host, drop invalid packets only for load balancer ports. The
+			// rule tests membership by setting the port from the map, because maps have no plain
+			// membership test before Linux 6.5.
 			join(isTCP(), f.is(), f.frontend(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
 			f.sourceIn(f.members, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
@@ -58,16 +59,17 @@ func (l *layout) plainChains(w *rules) []chain {
 	return out
 }
 
-// midway is a segment that opens no connection, though conntrack knows none.
+// isMidStream matches any TCP segment other than an initial SYN.
 func midway() []expr.Any {
 	return flags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpNeq)
 }
 
-// open is the rule that finds a frontend that everybody may connect to. It comes before all others: most new connections need no
-// more to be looked up.
+// unrestrictedRule looks up frontends that have no source ranges. It comes first because it matches
+// most new connections.
 func (f *family) open() []expr.Any { return f.markBy(f.fe) }
 
-// markBy marks a connection by its frontend in a map, and sends it to a member.
+// markBy returns a rule that looks up the frontend in map s, stores its mark in the connection, and
+// continues with target selection.
 func (f *family) markBy(s *set) []expr.Any {
 	return join(f.is(), f.frontend(), []expr.Any{
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.name},
@@ -75,7 +77,8 @@ func (f *family) markBy(s *set) []expr.Any {
 	})
 }
 
-// vipChain is for the other connections to one of our addresses.
+// vipChain handles connections to a load balancer address that matched no unrestricted frontend. It
+// enforces source ranges and rejects unallocated ports.
 func (l *layout) vipChain(w *rules, f *family) chain {
 	others := w.protocols()
 	others.Invert = true
@@ -91,20 +94,25 @@ func (l *layout) vipChain(w *rules, f *family) chain {
 		f.markBy(f.admitted),
 		// The port is not allocated. An address that Fairlead added must not expose the host's servers.
 		f.destinationIn(f.assigned, goTo(chainNobody)),
-		// Forwarding the packet would loop it back to the router. The remaining packets are not ours:
-		// they are for the host's own address, or from this host to what may be another host's.
+		// Forwarding the packet would loop it back to the router. Packets that do not match are left
+		// alone: they are addressed to the host itself, or sent by this host to an address that may be
+		// another host's.
 		join([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...)},
 			destinationIsLocal(expr.CmpOpNeq), []expr.Any{goTo(chainNobody)}))
 	return c
 }
 
-// opening is a segment that opens a connection.
+// isInitialSYN matches the first segment of a TCP connection.
 func opening() []expr.Any {
 	return flags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpEq)
 }
 
-// spreadChain sends the connection to a member; the first rule is for most, and asks for nothing that they don't need. One that another proxy had goes on where its member sees the client: the
-// same member gets it. Else it would come from another address, and is reset at once.
+// selectTargetChain chooses the target for a connection. The first rule is a fast path for new TCP
+// connections.
+//
+// A connection that fails over from another proxy can continue if the source IP is preserved,
+// because it hashes to the same target. A masqueraded connection would change its source address,
+// so it is reset.
 func (l *layout) spreadChain(w *rules, f *family) chain {
 	return chain{name: f.spray, rules: [][]expr.Any{
 		join(markBits(markIP, 0, expr.CmpOpEq), f.toMember(opening(), true)),
@@ -115,8 +123,9 @@ func (l *layout) spreadChain(w *rules, f *family) chain {
 	}}
 }
 
-// cutRules end a connection: the client's packet is answered by a reset; the member's becomes the client's reset.
-// Once the client was told, the member's is answered by one.
+// terminateRules reset a terminated connection. They answer a packet from the client with a reset,
+// and rewrite a packet from the target into a reset for the client. Once the client has been reset,
+// they answer the target with a reset too.
 func cutRules() [][]expr.Any {
 	tell := setMarkBits(markTold, markTold)
 	return [][]expr.Any{
@@ -135,17 +144,18 @@ func cutRules() [][]expr.Any {
 	}
 }
 
-// baseChains are those that the kernel calls. Those of kind nat see a connection's first packet only.
+// baseChains returns the chains that attach to netfilter hooks. Chains of type nat see only the
+// first packet of a connection.
 func (l *layout) baseChains(w *rules) []chain {
-	guard := chain{name: "guard", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
-		// Of all packets that conntrack knows this ends the chain, but for connections that are being ended.
+	guard := chain{name: "prerouting_filter", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
+		// Accept packets of tracked connections early, unless the connection is being terminated.
 		join(markBits(markCut, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
 		{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(1), u32le(0)), unequal(0, 0, 0, 0), goTo(chainInvalid)},
 		join(markBits(markMask|markCut, markBase|markCut, expr.CmpOpEq), []expr.Any{goTo(chainCut)}),
 	}}
 	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
 	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: beforeKubeProxy, rules: [][]expr.Any{
-		// A reset that nobody and astray answer this host itself with.
+		// Ignore the resets that the reject rules send to clients on this host.
 		join(flags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
 	}}
 	for _, find := range []func(*family) []expr.Any{
@@ -158,7 +168,8 @@ func (l *layout) baseChains(w *rules) []chain {
 		}
 	}
 	for _, f := range l.families() {
-		// What a member sends into a connection that another proxy had waits for the client's packet, which says whose it is.
+		// After a failover from another proxy, drop the target's packets until a packet from the client
+		// has recreated the conntrack entry.
 		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.members, nil), midway(),
 			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targets), &expr.Verdict{Kind: expr.VerdictDrop}}))
 	}
@@ -166,15 +177,16 @@ func (l *layout) baseChains(w *rules) []chain {
 	postrouting := chain{name: "postrouting", kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 101, rules: [][]expr.Any{
 		join(markBits(markMask|markKeep, markBase|markKeep, expr.CmpOpNeq), []expr.Any{goTo(chainHide)}),
 	}}
-	for _, f := range l.families() { // A member that is a client of its own service.
+	for _, f := range l.families() { // Masquerade hairpin traffic, where the client is itself a target.
 		postrouting.rules = append(postrouting.rules, f.sourceIn(f.members, &expr.Masq{}))
 	}
-	// This host, no packet of which came by an interface, from an address that members can't answer.
+	// Masquerade locally generated packets (no input interface) whose source is a load balancer
+	// address, because replies to that address may reach another proxy.
 	postrouting.rules = append(postrouting.rules, []expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...), &expr.Verdict{Kind: expr.VerdictAccept}})
 	for _, f := range l.families() {
 		postrouting.rules = append(postrouting.rules, f.sourceIn(f.vips, &expr.Masq{}))
 	}
-	// What prober sends belongs to no connection.
+	// Exempt the prober's packets from connection tracking.
 	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300, rules: [][]expr.Any{
 		{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(probeMark)...), &expr.Notrack{}},
 	}}

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// owner is for whom an element stands in the table: one of the two.
+// owner is the object that a set element belongs to. At most one field is set.
 type owner struct {
 	socket *socket
 	spread *spread
@@ -20,10 +20,11 @@ type element struct {
 	owner            owner
 }
 
-// change is a list of elements to take out and to put in. It is committed as a whole.
+// change lists the set elements to delete and add in one atomic transaction.
 type change struct {
 	layout *layout
-	// whole: the table itself is made anew; what was in it is gone.
+	// createTable creates the table before adding elements. If deleteTable is also set, the existing
+	// table is deleted first.
 	whole     bool
 	remove    bool
 	out, in   [][]element
@@ -66,13 +67,15 @@ func (c *change) update(s *set, key []byte, have, want bool) {
 	}
 }
 
-// place is where an element of a batch is, for the kernel's word on what it refuses.
+// elementPosition locates an element in a batch, so that a kernel error can be traced to the
+// element's owner.
 type place struct {
 	message, offset int
 	owner           owner
 }
 
-// refused is a change that the kernel did not take; owner is for whom the element stood that it named, if it did.
+// rejectedError means that the kernel rejected a change. If the kernel identified an element, owner
+// is that element's owner.
 type refused struct {
 	owner owner
 	err   error
@@ -81,7 +84,8 @@ type refused struct {
 func (r *refused) Error() string { return r.err.Error() }
 func (r *refused) Unwrap() error { return r.err }
 
-// commit puts the change in effect. The error is *refused where the kernel said no: then nothing has changed.
+// commit sends the change to the kernel. If the kernel rejects it, commit returns a *rejectedError
+// and the table is unchanged.
 func (c *change) commit(conn *nl.Conn) error {
 	b := &nl.Batch{}
 	if c.whole {
@@ -102,7 +106,7 @@ func (c *change) commit(conn *nl.Conn) error {
 	if !errors.As(err, &r) {
 		return err
 	}
-	out := &refused{err: fmt.Errorf("the kernel refuses a change of %d and %d elements: %w", c.nout, c.nin, err)}
+	out := &refused{err: fmt.Errorf("kernel rejected a transaction that deletes %d and adds %d set elements: %w", c.nout, c.nin, err)}
 	for _, p := range places {
 		if p.message == r.Message && (p.offset <= r.Offset || out.owner == owner{}) {
 			out.owner = p.owner
@@ -116,7 +120,8 @@ func tableAttrs(name string) (a nl.Attrs) {
 	return a
 }
 
-// encode adds elements to a batch, as many to a message as its length can say.
+// encode adds elements to a batch, splitting them across messages to stay within the netlink
+// attribute size limit.
 func (c *change) encode(b *nl.Batch, places []place, kind, flags uint16, s *set, elements []element) []place {
 	for len(elements) > 0 {
 		var a nl.Attrs

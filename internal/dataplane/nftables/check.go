@@ -6,7 +6,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Reasons of Problems, as the API's conditions have them.
+// These problem reasons must match the condition reasons in the API.
 const (
 	reasonNotSupported    = "NotSupported"
 	reasonPending         = "Pending"
@@ -14,18 +14,19 @@ const (
 	reasonAddressNotLocal = "AddressNotLocal"
 )
 
-// Check names the frontends that packets can't be rewritten for, and the fields that they are served without.
+// Check reports unsupported settings. It rejects frontends that use the PROXY protocol, and reports
+// that idle timeouts are ignored.
 func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
 		if f.ProxyProtocol != 0 {
 			out = append(out, problem(f.ID, "spec.proxyProtocol", reasonNotSupported,
-				"data plane nftables rewrites packets and can put no PROXY header into a stream; leave proxyProtocol out, or use a class with another data plane"))
+				"the nftables data plane does not support the PROXY protocol; disable it, or use a load balancer class with another data plane"))
 			continue
 		}
 		if f.IdleTimeout != 0 {
 			p := problem(f.ID, "spec.idleTimeout", reasonNotSupported,
-				"data plane nftables ends idle connections by the host's own timeouts (sysctl net.netfilter.nf_conntrack_*_timeout*); leave idleTimeout out, or use a class with another data plane")
+				"the nftables data plane ignores the idle timeout and uses the host's conntrack timeouts (sysctl net.netfilter.nf_conntrack_*_timeout*); remove the setting, or use a load balancer class with another data plane")
 			p.Effect = lb.ServedWithout
 			out = append(out, p)
 		}
@@ -33,19 +34,20 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	return out
 }
 
-// impossible says what no table can hold; "" if it can. The caller leaves out what Check refuses; this is the rest.
+// validateFrontend returns the reason why f cannot be written to the table, or "" if it is valid.
+// Unsupported settings are handled earlier, by Check.
 func impossible(f *lb.Frontend, p *lb.Pool) string {
 	switch id := f.ID; {
 	case !id.Address.IsValid() || id.Address.Is4In6() || id.Address.Zone() != "":
-		return fmt.Sprintf("%s is not an address of IPv4 or IPv6 proper", id.Address)
+		return fmt.Sprintf("%s is not a plain IPv4 or IPv6 address", id.Address)
 	case protocolNumber(id.Protocol) == 0:
 		return fmt.Sprintf("protocol %q is not TCP, UDP or SCTP", id.Protocol)
 	case id.Port == 0:
-		return "port 0 can't be served"
+		return "port 0 is invalid"
 	case p == nil:
-		return "its pool is missing"
+		return "the port has no target pool"
 	case p.Port == 0:
-		return "port 0 of its targets can't be reached"
+		return "target port 0 is invalid"
 	}
 	return ""
 }

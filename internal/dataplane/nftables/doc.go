@@ -1,31 +1,34 @@
-// Package nftables is the data plane in the kernel: it turns an lb.Program into
-// the elements of one nftables table, and leaves the packets to the kernel.
+// Package nftables implements the kernel data plane. It translates an lb.Config into set elements
+// of one nftables table, and the kernel forwards the packets.
 //
-//	Program ─▶ plan ─▶ want ┐
-//	                        ├─ differ ─▶ change ─▶ one transaction ─▶ kernel
-//	kernel ──▶ read ─▶ have ┘                                           │
-//	                                                                    ▼
-//	Observation ◀─ leavers, closers ◀─ watch ◀─────────────────────  conntrack
+//	Config ─▶ plan ─▶ desired ┐
+//	                          ├─ diff ─▶ one transaction ─▶ kernel
+//	kernel ─▶ read ─▶ actual  ┘                               │
+//	                                                          ▼
+//	Observation ◀─ drain state ◀─ scan ◀───────────────── conntrack
 //
-// # The table
+// # Table layout
 //
-// A new connection is looked up twice:
+// Three maps route a new IPv4 connection. Their IPv6 counterparts end in 6.
 //
-//	frontends4  address . protocol . port ─▶ mark             one element a frontend
-//	slots4      mark . hash of the client  ─▶ member          256 elements a spread
-//	ports4      address . protocol . port ─▶ member's port    one element a frontend
+//	frontends4  address . protocol . port ─▶ mark            one element per frontend
+//	slots4      mark . client hash        ─▶ target address  256 elements per slot table
+//	ports4      address . protocol . port ─▶ target port     one element per frontend
 //
-// (and the same with 6). A spread is what pools share that agree in lb.TableKey and KeepClient: its slots are
-// lb.Table's, so a member's change is some elements whatever the number of frontends over it, and a frontend's change
-// is a few elements. The hash is of the client's address and port (HashFlow) or of its address (HashClientIP), with
-// a fixed seed: it and the slots are the same on each proxy, so a second one sends the same connection to the same member.
+// A slot table is a consistent-hashing table that maps 256 hash slots to targets. Target pools with
+// the same targets and balancing settings share one, so the cost of changing a target does not
+// depend on the number of frontends. The hash covers the client's address and port (HashFlow) or
+// only its address (HashClientIP). Its seed is fixed, so all proxies choose the same target for a
+// connection.
 //
-// The mark goes into the connection (ct mark) and says whose it is: see mark. Only a connection's first packet sees
-// these maps. Later ones follow conntrack, whatever has changed since, and whether or not this process runs.
+// The mark identifies the slot table and is stored in the conntrack entry (ct mark). Only the first
+// packet of a connection uses the maps. Later packets follow the conntrack entry, even if the maps
+// have changed or this process has exited.
 //
-// The rules stand so that most connections meet few of them. A frontend whose sources are limited has its mark in admitted4
-// instead: only what finds nothing in frontends4 is asked where it comes from, or whether its address is ours at all. A look-up
-// that finds nothing costs twice as much as one that does, and a test of bits in a packet or a mark next to nothing.
+// The rules are ordered to keep the common case short: a failed lookup costs twice as much as a
+// successful one, while a bit test is almost free. Frontends with source ranges are therefore
+// stored in a separate map, restricted_frontends4, which is only consulted after a miss in
+// frontends4.
 //
 // A frontend without targets rejects clients with a TCP reset, or ICMP port unreachable for UDP and
 // SCTP. So do the unallocated ports of a load balancer address, unless the address is the host's
@@ -39,15 +42,20 @@
 // chains, whose DNAT binds the original destination directly to a Pod. If they do not match, a
 // later chain applies the DNAT to the local port.
 //
-// # Connections that end
+// # Draining
 //
-// What conntrack knows is looked at only for marks that somebody leaves (watch). A connection that must end
-// gets a bit in its mark: the client's next packet is answered by a reset, the member's next one is made into the
-// client's reset. A connection in the middle that conntrack does not know is reset.
+// A background goroutine scans conntrack for the connections of draining or removed targets and
+// frontends. When a drain timeout expires, it sets a bit in the connection's mark. The rules then
+// answer the client's next packet with a reset, or rewrite the target's next packet into a reset
+// for the client.
 //
-// # Restart
+// A mid-stream TCP packet without a conntrack entry also gets a reset, unless the frontend
+// preserves source IPs.
 //
-// Everything stays in the kernel when the process ends. The next one reads it, and its first Apply changes only what
-// differs: each mark's element says, in a comment, for which tenant, group and spread it stands; each frontend's, for
-// which LoadBalancer. Addresses that we put on the host carry our protocol number.
+// # Restarts
+//
+// The table stays in the kernel when the process exits. The next process reads it, and its first
+// Apply changes only the differences. Element comments record the tenant, target group and slot
+// table of each mark, and the LoadBalancer of each frontend. Package hostaddr recognizes the
+// addresses that the previous process added to the host.
 package nftables

@@ -21,20 +21,20 @@ func key(n int) lb.MemberKey { m := member(n, false); return m.Key() }
 
 func webID() lb.FrontendID { return simple().Tenants["acme"].Frontends[0].ID }
 
-// draining is the number of connections observed on a draining member.
+// draining returns the reported connection count of draining target n.
 func (w *world) draining(n int) int64 { return w.dp.Observe().Draining["acme"][key(n)] }
 
-func TestDrainingMembersConnectionsAreCounted(t *testing.T) {
+func TestDrainCountsConnections(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	w.apply(simple(member(11, false)))
 	a, b := w.mustDial("", vip), w.mustDial("", vip)
 	w.apply(simple(member(11, false, draining(0)), member(12, false)))
 	if w.draining(11) == 0 {
-		t.Error("a member that drains seems to be gone before it was counted")
+		t.Error("draining target reports 0 connections before the first scan")
 	}
 	if got := w.spread("", vip, 10); got["10.2.0.12"] != 10 {
-		t.Errorf("new connections go to %v", got)
+		t.Errorf("new connections = %v, want all on 10.2.0.12", got)
 	}
 	w.eventually("two connections are counted", func() bool { return w.draining(11) == 2 })
 	a.Close()
@@ -43,15 +43,15 @@ func TestDrainingMembersConnectionsAreCounted(t *testing.T) {
 		t.Error(err)
 	}
 	b.Close()
-	w.eventually("none is left", func() bool { return w.draining(11) == 0 })
+	w.eventually("no connections remain", func() bool { return w.draining(11) == 0 })
 	select {
 	case <-w.dp.Changed():
 	default:
-		t.Error("nobody was told")
+		t.Error("Changed() did not signal")
 	}
 }
 
-func TestDrainingMembersConnectionsAreCutInTime(t *testing.T) {
+func TestDrainTimeoutTerminatesConnections(t *testing.T) {
 	for name, after := range map[string]func(p *lb.Program) *lb.Program{
 		"draining": func(*lb.Program) *lb.Program {
 			return simple(member(11, false, draining(time.Second)), member(12, false))
@@ -78,27 +78,27 @@ func TestDrainingMembersConnectionsAreCutInTime(t *testing.T) {
 					break
 				}
 				if err != nil {
-					t.Fatalf("%v, want a reset", err)
+					t.Fatalf("got %v, want a reset", err)
 				}
 				if time.Since(began) > 10*time.Second {
-					t.Fatal("the connection is not cut")
+					t.Fatal("connection is still open after the drain timeout")
 				}
 				<-pace.C
 			}
 			if took := time.Since(began); took < 900*time.Millisecond || took > 3*time.Second {
-				t.Errorf("cut after %v, want 1 s", took)
+				t.Errorf("connection terminated after %v, want 1s", took)
 			}
 			idle.SetReadDeadline(time.Now().Add(3 * time.Second))
 			if _, err := idle.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("an idle connection: %v, want a reset", err)
+				t.Errorf("idle connection: got %v, want a reset", err)
 			}
-			w.eventually("none is left", func() bool { return w.draining(11) == 0 })
+			w.eventually("no connections remain", func() bool { return w.draining(11) == 0 })
 		})
 	}
 }
 
-// TestCutByTheMembersPacket: the client only listens, and learns of the cut by what the member sends.
-func TestCutByTheMembersPacket(t *testing.T) {
+// The client only reads, so the rules must rewrite a packet from the target into a reset.
+func TestTerminationResetsReadOnlyClient(t *testing.T) {
 	w := newWorld(t)
 	l, err := w.members.Listen("tcp", "10.2.0.11:8080")
 	if err != nil {
@@ -126,19 +126,19 @@ func TestCutByTheMembersPacket(t *testing.T) {
 	w.apply(simple(member(11, false, draining(500*time.Millisecond))))
 	s.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if _, err := io.Copy(io.Discard, s); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the client: %v, want a reset", err)
+		t.Errorf("client: got %v, want a reset", err)
 	}
 	select {
 	case err := <-accepted:
 		if !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
-			t.Errorf("the member: %v, want a reset", err)
+			t.Errorf("target: got %v, want a reset", err)
 		}
 	case <-time.After(5 * time.Second):
-		t.Error("the member is not told")
+		t.Error("target did not receive a reset")
 	}
 }
 
-func TestARemovedFrontendsConnectionsGoOn(t *testing.T) {
+func TestRemovedFrontendKeepsConnections(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.apply(simple(member(11, false)))
@@ -146,27 +146,27 @@ func TestARemovedFrontendsConnectionsGoOn(t *testing.T) {
 	w.apply(newProgram().done())
 	closing := func() int64 { return w.dp.Observe().Closing[webID()] }
 	if closing() == 0 {
-		t.Error("a frontend with an open connection seems to be gone")
+		t.Error("removed frontend reports 0 connections while one is open")
 	}
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
 	if _, err := w.dial(w.client, "", vip); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("a frontend that was removed: %v, want it refused", err)
+		t.Errorf("dialing a removed frontend: got %v, want connection refused", err)
 	}
 	s.Close()
-	w.eventually("none is left", func() bool { return closing() == 0 })
+	w.eventually("no connections remain", func() bool { return closing() == 0 })
 	w.eventually("the table is empty", func() bool { return !w.elements() })
 }
 
-// elements says that our table has any.
+// hasElements reports whether the table contains any set elements.
 func (w *world) elements() bool {
 	out := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	out, _, _ = strings.Cut(out, "set forward_attempted") // Elements of the remaining sets expire.
 	return slotLists.MatchString(out) || elementLists.MatchString(out)
 }
 
-func TestAFrontendThatMovesToOtherTargetsLosesTheFormerInTime(t *testing.T) {
+func TestTargetPortChangeDrainsOldConnections(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.serve(9090, 11)
@@ -183,17 +183,18 @@ func TestAFrontendThatMovesToOtherTargetsLosesTheFormerInTime(t *testing.T) {
 		t.Error(err)
 	}
 	if n := len(w.dp.Observe().Closing); n > 0 {
-		t.Error("a frontend that is served is said to close")
+		t.Error("active frontend is reported as closing")
 	}
-	w.eventually("its connection is cut", func() bool { return s.echo() != nil })
+	w.eventually("the connection to the old port is terminated", func() bool { return s.echo() != nil })
 	w.mustDial("", vip)
 }
 
-// TestCloseDoesNotWaitForAMassDrain: each connection that ends costs a request to the kernel.
-func TestCloseDoesNotWaitForAMassDrain(t *testing.T) {
+// Terminating a connection takes one netlink request, so a large drain could delay Close for a long
+// time.
+func TestCloseInterruptsLargeDrain(t *testing.T) {
 	w := newWorld(t)
 	w.dp.Close(w.ctx)
 	if n := w.dp.EndAfterClose(1000); n > 0 {
-		t.Errorf("%d connections are ended after Close", n)
+		t.Errorf("got %d connections terminated after Close, want 0", n)
 	}
 }

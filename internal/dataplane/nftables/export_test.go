@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Compare has the table compared with what is believed of it, as it is once a minute when others change rules.
+// Compare immediately runs the full drift check, which normally runs at most once a minute.
 func (d *Dataplane) Compare() error {
 	d.mu.Lock()
 	commits := d.guarded.commits
@@ -16,7 +16,8 @@ func (d *Dataplane) Compare() error {
 	return d.compare(commits)
 }
 
-// EndAfterClose is how many of n connections a sweep ends that was under way when the data plane closed.
+// TerminateAfterClose simulates a scan that has n connections queued when the data plane closes. It
+// returns how many of them the scan terminates.
 func (d *Dataplane) EndAfterClose(n int) int {
 	s := &sweep{d: d, now: time.Now(), cut: make([]flow, n)}
 	for i := range s.cut {

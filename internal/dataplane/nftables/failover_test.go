@@ -10,9 +10,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// TestAnotherProxysConnectionsGoOn where the member sees the client: a host that knows nothing of them sends them to
-// the same member. That another host takes over is, for this one, as if it had forgotten all.
-func TestAnotherProxysConnectionsGoOn(t *testing.T) {
+// With source IP preservation, a proxy that takes over a connection sends it to the same target.
+// Flushing conntrack simulates the failover.
+func TestFailoverKeepsConnectionsWithPreservedSource(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12, 13)
 	w.apply(both(lb.TCP, func(p *lb.Pool) { p.KeepClient = true }, 11, 12, 13))
@@ -30,8 +30,9 @@ func TestAnotherProxysConnectionsGoOn(t *testing.T) {
 	}
 }
 
-// TestAnotherProxysConnectionsAreResetAtOnce where members see this host's address: they would take none from it.
-func TestAnotherProxysConnectionsAreResetAtOnce(t *testing.T) {
+// A masqueraded connection cannot survive a failover, because the target would see a different
+// source address.
+func TestFailoverResetsMasqueradedConnections(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.apply(both(lb.TCP, asIs, 11))
@@ -39,7 +40,7 @@ func TestAnotherProxysConnectionsAreResetAtOnce(t *testing.T) {
 		s := w.mustDial("", to)
 		w.run(w.host, "conntrack", "-F")
 		if err := s.echo(); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("%s: %v, want a reset", to, err)
+			t.Errorf("%s: got %v, want a reset", to, err)
 		}
 	}
 }

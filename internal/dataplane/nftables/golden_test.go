@@ -19,10 +19,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata")
 
-// slotLists are the 256 slots of each spread, cut short in golden files.
+// slotLists matches the long element lists of the slots maps, which golden files omit.
 var slotLists = regexp.MustCompile(`(?s)(map slots[46] \{\n\t\ttypeof [^\n]*\n)\t\telements = \{.*?\}\n`)
 
-// elementLists are in the order of a hash table, which differs each time.
+// elementLists matches element lists, which nft prints in random order.
 var elementLists = regexp.MustCompile(`(?s)\t\telements = \{ .*?\}\n`)
 
 func sortElements(s string) string {
@@ -32,7 +32,8 @@ func sortElements(s string) string {
 	return "\t\telements = { " + strings.Join(elements, ",\n\t\t\t     ") + " }\n"
 }
 
-// layoutVersion changes with each change of the rules.
+// layoutVersion matches the version hash in the table's comment, which changes whenever the rules
+// do.
 var layoutVersion = regexp.MustCompile(`layout [0-9a-f]{16}`)
 
 func programs() map[string]*lb.Program {
@@ -42,9 +43,9 @@ func programs() map[string]*lb.Program {
 		f.Sources = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("192.0.2.7/32"), netip.MustParsePrefix("2001:db8::/32")}
 	}
 	return map[string]*lb.Program{
-		"nothing": newProgram().done(),
-		"one":     simple(member(11, false), member(12, false)),
-		"whole": newProgram().
+		"empty": newProgram().done(),
+		"one":   simple(member(11, false), member(12, false)),
+		"full": newProgram().
 			group("acme", "nodes", member(11, false), member(12, false)).
 			group("acme", "nodes6", member(11, true)).
 			group("globex", "nodes", member(13, false)).
@@ -60,9 +61,9 @@ func programs() map[string]*lb.Program {
 	}
 }
 
-// TestTableAsNftListsIt compares what the kernel has with testdata, as nft prints it; nft must also take back what it
-// printed.
-func TestTableAsNftListsIt(t *testing.T) {
+// TestTableMatchesGolden compares the output of `nft list` with testdata and verifies that nft can
+// load it again.
+func TestTableMatchesGolden(t *testing.T) {
 	for name, p := range programs() {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -90,7 +91,7 @@ func TestTableAsNftListsIt(t *testing.T) {
 	}
 }
 
-// reload has nft check a listing, and load it into a namespace of its own, which then lists the same.
+// reload loads a listing into a new network namespace and verifies that nft lists it unchanged.
 func (w *world) reload(listed string) {
 	w.t.Helper()
 	file := filepath.Join(w.t.TempDir(), "listed.nft")
@@ -106,11 +107,11 @@ func (w *world) reload(listed string) {
 	w.run(fresh, "nft", "-c", "-f", file)
 	w.run(fresh, "nft", "-f", file)
 	if again := w.run(fresh, "nft", "list", "table", "inet", "fairlead"); unordered(again) != unordered(listed) {
-		w.t.Errorf("nft loads its own listing as something else:\n%s\nwas\n%s", again, listed)
+		w.t.Errorf("listing after reload:\n%s\nwant:\n%s", again, listed)
 	}
 }
 
-// unordered forgets the order of elements, which is that of a hash table.
+// unordered normalizes a listing so that comparisons ignore the order of elements.
 func unordered(s string) string {
 	counts := map[string]int{}
 	for _, word := range regexp.MustCompile(`[^\s,{}=]+( [.:] [^\s,{}]+)*`).FindAllString(s, -1) {

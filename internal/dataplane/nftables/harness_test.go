@@ -25,9 +25,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// world is a client, this host with the data plane, and a host with the members behind it:
+// testEnv connects three network namespaces: a client, the data plane's host, and the targets.
 //
-//	client 10.1.0.2, fd01::2 ── host 10.1.0.1 10.2.0.1 ── members 10.2.0.11, fd02::11 and on
+//	client 10.1.0.2, fd01::2 ── host 10.1.0.1, 10.2.0.1 ── targets 10.2.0.11-15, fd02::11-15
 type world struct {
 	t                     *testing.T
 	client, host, members *netns.Namespace
@@ -42,15 +42,15 @@ func newWorld(t *testing.T) *world {
 	t.Helper()
 	n := netns.New()
 	t.Cleanup(n.Close)
-	w := &world{t: t, client: n.Namespace("client"), host: n.Namespace("host"), members: n.Namespace("members")}
+	w := &world{t: t, client: n.Namespace("client"), host: n.Namespace("host"), members: n.Namespace("targets")}
 	for _, ns := range []*netns.Namespace{w.client, w.host, w.members} {
-		ns.Set("ipv6/conf/default/accept_dad", "0") // else link-local addresses can't be spoken from for the first seconds
+		ns.Set("ipv6/conf/default/accept_dad", "0") // Make link-local addresses usable immediately.
 	}
 	w.host.Link("clients", w.client, "host")
-	w.host.Link("members", w.members, "host")
+	w.host.Link("targets", w.members, "host")
 	w.client.Address("host", "10.1.0.2/24", "10.1.0.3/24", "10.1.0.4/24", "fd01::2/64", "fd01::3/64")
 	w.host.Address("clients", "10.1.0.1/24", "fd01::1/64")
-	w.host.Address("members", "10.2.0.1/24", "fd02::1/64")
+	w.host.Address("targets", "10.2.0.1/24", "fd02::1/64")
 	for i := range 5 {
 		w.members.Address("host", fmt.Sprintf("10.2.0.%d/24", 11+i), fmt.Sprintf("fd02::%d/64", 11+i))
 	}
@@ -89,7 +89,7 @@ func (l *lockedWriter) Write(b []byte) (int, error) {
 	return l.to.Write(b)
 }
 
-// start begins a data plane on the host.
+// start creates a data plane in the host's namespace.
 func (w *world) start() {
 	w.t.Helper()
 	w.startIn(w.host)
@@ -108,7 +108,8 @@ func (w *world) startIn(ns *netns.Namespace) {
 	w.t.Cleanup(func() { dp.Close(context.Background()) })
 }
 
-// restart lets another process follow; what it applies must be whole again.
+// restart replaces the data plane as a process restart would. The next apply sends the whole
+// configuration.
 func (w *world) restart() dataplane.Drift {
 	w.t.Helper()
 	w.dp.Close(w.ctx)
@@ -131,7 +132,7 @@ func (w *world) apply(p *lb.Program) dataplane.Outcome {
 	return o
 }
 
-// run is a command's output in a namespace.
+// run runs a command in ns and returns its output.
 func (w *world) run(ns *netns.Namespace, name string, args ...string) string {
 	cmd := exec.Command(name, args...)
 	var out bytes.Buffer
@@ -146,13 +147,13 @@ func (w *world) run(ns *netns.Namespace, name string, args ...string) string {
 	return out.String()
 }
 
-// eventually waits until what is true.
 func (w *world) eventually(what string, is func() bool) {
 	w.t.Helper()
 	poll.True(w.t, 20*time.Second, what, is)
 }
 
-// serve has the members numbered answer on a TCP port: with their address and their client's, then with what they get.
+// serve starts TCP servers on the given targets. Each server sends its own and the client's
+// address, then echoes its input.
 func (w *world) serve(port int, members ...int) {
 	w.t.Helper()
 	for _, m := range members {
@@ -181,7 +182,7 @@ func (w *world) serve(port int, members ...int) {
 	}
 }
 
-// serveUDP has the members answer each datagram with their address.
+// serveUDP starts UDP servers on the given targets. Each server replies with its own address.
 func (w *world) serveUDP(port int, members ...int) {
 	w.t.Helper()
 	for _, m := range members {
@@ -254,7 +255,7 @@ func (w *world) mustDial(from, to string) *session {
 	return s
 }
 
-// echo sends and awaits the same.
+// echo sends a message and verifies that the server returns it.
 func (s *session) echo() error {
 	s.SetDeadline(time.Now().Add(2 * time.Second))
 	if _, err := s.Write([]byte("ping")); err != nil {
@@ -270,7 +271,7 @@ func (s *session) echo() error {
 	return nil
 }
 
-// spread dials n times and counts who answers.
+// distribution opens n connections and returns the count per target.
 func (w *world) spread(from, to string, n int) map[string]int {
 	w.t.Helper()
 	out := map[string]int{}
@@ -282,7 +283,8 @@ func (w *world) spread(from, to string, n int) map[string]int {
 	return out
 }
 
-// ask sends a datagram and returns who answers, "" if nobody.
+// queryUDP sends a datagram and returns the address of the target that replies, or "" if there is
+// no reply.
 func ask(c net.Conn) string {
 	b := make([]byte, 100)
 	for range 4 {
@@ -306,8 +308,6 @@ func (w *world) dialUDP(to string) net.Conn {
 	w.t.Cleanup(func() { c.Close() })
 	return c
 }
-
-// program building
 
 type programmer struct {
 	p *lb.Program
@@ -337,7 +337,7 @@ func member(n int, six bool, edit ...func(*lb.Member)) lb.Member {
 	return m
 }
 
-// group sets a group of a tenant.
+// group adds a target group to a tenant.
 func (b *programmer) group(t lb.TenantID, id lb.GroupID, members ...lb.Member) *programmer {
 	b.tenant(t).Groups[id] = &lb.Group{ID: id, Members: members}
 	return b
@@ -362,7 +362,7 @@ func (b *programmer) frontend(t lb.TenantID, name string, proto lb.Protocol, at 
 	return b
 }
 
-// health sets verdicts on addresses.
+// health sets the targets' results for health check c.
 func (b *programmer) health(c lb.Check, v lb.Verdicts) *programmer {
 	if b.p.Health == nil {
 		b.p.Health = lb.Health{}
@@ -382,7 +382,7 @@ func (b *programmer) done() *lb.Program {
 	return b.p
 }
 
-// load has nft take rules.
+// load runs `nft -f` with the given rules on the host.
 func (w *world) load(rules string) {
 	w.t.Helper()
 	file := filepath.Join(w.t.TempDir(), "rules.nft")
@@ -392,7 +392,7 @@ func (w *world) load(rules string) {
 	w.run(w.host, "nft", "-f", file)
 }
 
-// output is what a command wrote so far.
+// output is a buffer for command output that is safe for concurrent use.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -410,7 +410,7 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// background starts a command that ends with the test.
+// background starts a command and kills it when the test ends.
 func (w *world) background(ns *netns.Namespace, name string, args ...string) *output {
 	w.t.Helper()
 	out := &output{}
@@ -426,7 +426,8 @@ func (w *world) background(ns *netns.Namespace, name string, args ...string) *ou
 	return out
 }
 
-// namespacePath is a path to a namespace that holds while the test runs: by a process in it.
+// namespacePath starts a process in ns and returns its /proc path to the namespace, which is valid
+// until the test ends.
 func namespacePath(t *testing.T, ns *netns.Namespace) string {
 	t.Helper()
 	cmd := exec.Command("sleep", "600")

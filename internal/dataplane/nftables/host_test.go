@@ -22,7 +22,7 @@ func (w *world) has(a string) bool {
 	return slices.Contains(all, netip.MustParseAddr(a))
 }
 
-func TestAddressesArePutOnTheHostAndTakenAway(t *testing.T) {
+func TestHostAddressesAreAddedAndRemoved(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	assigned := func(addresses ...string) *lb.Program {
@@ -42,30 +42,31 @@ func TestAddressesArePutOnTheHostAndTakenAway(t *testing.T) {
 	w.apply(assigned(mine, former, theirs, six))
 	for _, a := range []string{mine, former, six} {
 		if !w.has(a) {
-			t.Errorf("%s is not put on the host", a)
+			t.Errorf("address %s was not added to the host", a)
 		}
 	}
 	s := w.mustDial("", mine+":80")
 	w.restart()
 	w.apply(assigned(mine, theirs, six))
-	w.eventually("the address that is not wanted after a restart goes", func() bool { return !w.has(former) })
+	w.eventually("the unused address is removed after the restart", func() bool { return !w.has(former) })
 	w.apply(assigned())
-	w.eventually("the address without connections goes", func() bool { return !w.has(six) })
+	w.eventually("the address without connections is removed", func() bool { return !w.has(six) })
 	if !w.has(mine) {
-		t.Error("an address goes while it has a connection")
+		t.Error("address was removed while it had an open connection")
 	}
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
 	s.Close()
-	w.eventually("it goes with its last connection", func() bool { return !w.has(mine) })
+	w.eventually("the address is removed after its last connection closes", func() bool { return !w.has(mine) })
 	if !w.has(theirs) {
-		t.Error("somebody else's address is taken away")
+		t.Error("an address that Fairlead did not add was removed")
 	}
 }
 
-// TestAddressesOfOthersAreLeftAlone: another table's on this host, and those of a data plane of another kind.
-func TestAddressesOfOthersAreLeftAlone(t *testing.T) {
+// Cleanup must keep the addresses that belong to another table or another data plane on the same
+// host.
+func TestCleanupKeepsForeignAddresses(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	assigned := func(at string) *lb.Program {
@@ -87,35 +88,35 @@ func TestAddressesOfOthersAreLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !w.has("198.18.0.1") || !w.has(other.String()) || w.has("198.18.0.2") {
-		t.Error("purge takes other addresses than its own")
+		t.Error("cleanup did not remove exactly the data plane's own addresses")
 	}
 	if err := first.Purge(); err != nil {
 		t.Fatal(err)
 	}
 	if w.has("198.18.0.1") || !w.has(other.String()) {
-		t.Error("purge takes other addresses than its own")
+		t.Error("cleanup did not remove exactly the data plane's own addresses")
 	}
 }
 
-// TestAHostThatForwardsNothingSaysSo and what to do, and serves as soon as that is done.
-func TestAHostThatForwardsNothingSaysSo(t *testing.T) {
+// The problem must name the sysctl, and the frontend must work once the sysctl is set.
+func TestDisabledForwardingIsReported(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.host.Set("ipv4/ip_forward", "0")
 	o := w.apply(both(lb.TCP, asIs, 11))
 	if len(o.Refused) != 1 || !strings.Contains(o.Refused[0].Message, "net.ipv4.ip_forward=1") {
-		t.Errorf("refused = %+v, want the frontend of IPv4, with the sysctl", o.Refused)
+		t.Errorf("rejected = %+v, want the IPv4 frontend with a message that names the sysctl", o.Refused)
 	}
 	w.mustDial("", vip6)
 	w.host.Set("ipv4/ip_forward", "1")
 	if o := w.apply(both(lb.TCP, asIs, 11)); len(o.Refused) > 0 {
-		t.Errorf("refused = %+v", o.Refused)
+		t.Errorf("rejected = %+v, want none", o.Refused)
 	}
 	w.mustDial("", vip)
 }
 
-// TestWhatTheKernelRefusesCostsNobodyElse: the table of this test has room for two ports.
-func TestWhatTheKernelRefusesCostsNobodyElse(t *testing.T) {
+// The test limits the ports4 map to two elements, so that the kernel rejects the third frontend.
+func TestKernelRejectionAffectsOneFrontend(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	p := func(frontends ...string) *lb.Program {
@@ -133,7 +134,7 @@ func TestWhatTheKernelRefusesCostsNobodyElse(t *testing.T) {
 	all := []string{"198.18.0.1:81", "198.18.0.1:82", "198.18.0.1:83"}
 	o := w.apply(p(all...))
 	if len(o.Refused) != 1 || !strings.HasPrefix(o.Refused[0].Object.Name, "web-8") || o.Refused[0].Object.Port < 81 {
-		t.Fatalf("refused = %+v, want one of three", o.Refused)
+		t.Fatalf("rejected = %+v, want one of the three frontends", o.Refused)
 	}
 	served := 0
 	for _, at := range all {
@@ -143,20 +144,20 @@ func TestWhatTheKernelRefusesCostsNobodyElse(t *testing.T) {
 		}
 	}
 	if served != 2 {
-		t.Errorf("%d of three are served, want two", served)
+		t.Errorf("got %d working frontends, want 2", served)
 	}
-	// One less, and there is room.
+	// After one frontend is removed, the other two fit.
 	if o := w.apply(p(all[1:]...)); len(o.Refused) != 0 {
-		t.Errorf("refused = %+v", o.Refused)
+		t.Errorf("rejected = %+v, want none", o.Refused)
 	}
 	for _, at := range all[1:] {
 		w.mustDial("", at)
 	}
 }
 
-// TestATenantWithMoreRefusalsThanAreToldApart costs itself what it wants, and nobody else: the table of this test has
-// room for two frontends with sources.
-func TestATenantWithMoreRefusalsThanAreToldApart(t *testing.T) {
+// A tenant that exceeds maxRejections must not affect other tenants. The test limits the table to
+// two frontends with source ranges.
+func TestRejectionLimitAffectsOneTenant(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	p := func(mallorys int, at string) *lb.Program {
@@ -171,28 +172,28 @@ func TestATenantWithMoreRefusalsThanAreToldApart(t *testing.T) {
 	}
 	w.apply(p(1, "198.18.0.1:80"))
 	listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
-	listed = strings.Replace(listed, "set limited4 {\n", "set limited4 {\n\t\tsize 2\n", 1)
+	listed = strings.Replace(listed, "set restricted4 {\n", "set restricted4 {\n\t\tsize 2\n", 1)
 	w.load("delete table inet fairlead\n" + listed)
 	w.restart()
 	o := w.apply(p(70, "198.18.0.1:81"))
 	if len(o.Refused) < 68 {
-		t.Errorf("%d are refused, want 68 at least", len(o.Refused))
+		t.Errorf("got %d rejected frontends, want at least 68", len(o.Refused))
 	}
 	for _, p := range o.Refused {
 		if p.Object.Namespace != "mallory" || p.Object.Port == 1 {
-			t.Errorf("refused: %+v", p)
+			t.Errorf("unexpected rejection: %+v", p)
 		}
 	}
 	w.mustDial("", "198.18.0.1:81")
 	w.mustDial("", "198.18.0.2:1")
 	if o := w.apply(p(2, "198.18.0.1:82")); len(o.Refused) > 0 {
-		t.Errorf("refused with room for all: %+v", o.Refused)
+		t.Errorf("rejected = %+v, want none when all frontends fit", o.Refused)
 	}
 	w.mustDial("", "198.18.0.1:82")
 	w.mustDial("", "198.18.0.2:2")
 }
 
-func TestImpossibleInputCostsNobodyElse(t *testing.T) {
+func TestInvalidInputAffectsOneTenant(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	o := w.apply(newProgram().
@@ -211,19 +212,19 @@ func TestImpossibleInputCostsNobodyElse(t *testing.T) {
 	var names []string
 	for _, p := range o.Refused {
 		if p.Object.Namespace != "mallory" {
-			t.Errorf("refused: %+v", p)
+			t.Errorf("unexpected rejection: %+v", p)
 		}
 		names = append(names, p.Object.Name)
 	}
 	if got := strings.Join(names, " "); got != "mapped no-pool no-port no-protocol no-target-port" {
-		t.Errorf("refused: %s", got)
+		t.Errorf("rejected = %s, want the five invalid frontends", got)
 	}
 	if err := w.mustDial("", vip).echo(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAnotherNamespaceIsServedByItsPath(t *testing.T) {
+func TestNamespaceOptionAcceptsPath(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.dp.Close(w.ctx)

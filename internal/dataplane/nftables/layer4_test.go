@@ -19,7 +19,7 @@ import (
 
 const vip6 = "[2001:db8::1]:80"
 
-// both is one service at an address of each family, over members 11 to 13.
+// dualStack returns a configuration with an IPv4 and an IPv6 frontend for the given targets.
 func both(proto lb.Protocol, edit func(*lb.Pool), members ...int) *lb.Program {
 	var four, six []lb.Member
 	for _, m := range members {
@@ -40,15 +40,15 @@ func TestIPv6(t *testing.T) {
 	w.serve(8080, 11, 12)
 	w.apply(both(lb.TCP, asIs, 11, 12))
 	if got := w.spread("", vip6, 40); got["fd02::11"] < 8 || got["fd02::12"] < 8 {
-		t.Errorf("spread = %v, want about 20 each", got)
+		t.Errorf("connections per target = %v, want about 20 each", got)
 	}
 	w.apply(both(lb.TCP, asIs))
 	if _, err := w.dial(w.client, "", vip6); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("without members: %v, want it refused", err)
+		t.Errorf("without targets: got %v, want connection refused", err)
 	}
 }
 
-func TestClientsKeepTheirMember(t *testing.T) {
+func TestClientIPAffinity(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12, 13)
 	w.apply(both(lb.TCP, byClient, 11, 12, 13))
@@ -58,19 +58,18 @@ func TestClientsKeepTheirMember(t *testing.T) {
 			from = "fd01::3"
 		}
 		if got := w.spread(from, to, 12); len(got) != 1 {
-			t.Errorf("one client to %s gets %v", to, got)
+			t.Errorf("connections from one client to %s = %v, want a single target", to, got)
 		}
 	}
 }
 
-// TestASecondProxyChoosesTheSameMember: what a client's address and port say does not depend on the host.
-func TestASecondProxyChoosesTheSameMember(t *testing.T) {
+func TestProxiesChooseSameTarget(t *testing.T) {
 	p := both(lb.TCP, asIs, 11, 12, 13)
 	var seen [2][]string
 	for i := range seen {
 		w := newWorld(t)
 		w.serve(8080, 11, 12, 13)
-		if i == 1 { // Its marks differ.
+		if i == 1 { // Make the second proxy allocate different marks.
 			w.apply(newProgram().group("zeta", "nodes", member(15, false)).pool("zeta", "web", "nodes", 1).frontend("zeta", "web", lb.TCP, "198.18.0.9:1", "web").done())
 		}
 		w.apply(p)
@@ -86,14 +85,14 @@ func TestASecondProxyChoosesTheSameMember(t *testing.T) {
 		}
 	}
 	if a, b := fmt.Sprint(seen[0]), fmt.Sprint(seen[1]); a != b {
-		t.Errorf("two proxies differ:\n%s\n%s", a, b)
+		t.Errorf("the proxies chose different targets:\n%s\n%s", a, b)
 	}
 	if members := strings.Count(fmt.Sprint(seen[0]), "10.2.0.11"); members == 0 || members == 40 {
-		t.Errorf("flows are not spread: %s", seen[0])
+		t.Errorf("connections are not distributed across targets: %s", seen[0])
 	}
 }
 
-func TestMembersSeeTheClientOnlyWhereTheyShould(t *testing.T) {
+func TestSourceIPPreservation(t *testing.T) {
 	for _, c := range []struct {
 		keep     bool
 		from, to string
@@ -106,13 +105,13 @@ func TestMembersSeeTheClientOnlyWhereTheyShould(t *testing.T) {
 		w.serve(8080, 11)
 		w.apply(both(lb.TCP, func(p *lb.Pool) { p.KeepClient = c.keep }, 11))
 		if s := w.mustDial(c.from, c.to); s.seen != c.want {
-			t.Errorf("keep %v: the member of %s sees %s, want %s", c.keep, c.to, s.seen, c.want)
+			t.Errorf("preserve=%v, frontend %s: target saw source %s, want %s", c.keep, c.to, s.seen, c.want)
 		}
 	}
 }
 
-// TestAMemberReachesItsOwnService although it is its own client, and keeps the client's address.
-func TestAMemberReachesItsOwnService(t *testing.T) {
+// A target must be able to connect to its own load balancer, even with source IP preservation.
+func TestHairpin(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	w.apply(both(lb.TCP, func(p *lb.Pool) { p.KeepClient = true }, 11, 12))
@@ -128,7 +127,7 @@ func TestAMemberReachesItsOwnService(t *testing.T) {
 	}
 }
 
-func TestTheHostItselfReachesItsServices(t *testing.T) {
+func TestHostReachesLocalFrontends(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	assigned := both(lb.TCP, func(p *lb.Pool) { p.KeepClient = true }, 11)
@@ -138,14 +137,14 @@ func TestTheHostItselfReachesItsServices(t *testing.T) {
 	w.apply(assigned)
 	for _, to := range []string{vip, vip6} {
 		if s, err := w.dial(w.host, "", to); err != nil {
-			t.Errorf("the host to %s: %v", to, err)
+			t.Errorf("connecting from the host to %s: %v", to, err)
 		} else if err := s.echo(); err != nil {
-			t.Errorf("the host to %s: %v", to, err)
+			t.Errorf("connecting from the host to %s: %v", to, err)
 		} else if of := netip.MustParseAddrPort(to).Addr().String(); s.seen == of {
-			t.Errorf("the member sees %s, which members can't answer: another proxy may have it too", of)
+			t.Errorf("target saw the load balancer address %s as the source; its replies could reach another proxy", of)
 		}
 		if _, err := w.dial(w.host, "", strings.Replace(to, ":80", ":81", 1)); to == vip && !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("the host to another port of %s: %v, want it refused", to, err)
+			t.Errorf("connecting from the host to an unallocated port of %s: got %v, want connection refused", to, err)
 		}
 	}
 }
@@ -170,7 +169,7 @@ func TestSources(t *testing.T) {
 			c.Close()
 		}
 		if (err == nil) != want {
-			t.Errorf("%s to %s: %v, want it allowed: %v", from, to, err, want)
+			t.Errorf("%s to %s: got error %v, want allowed=%v", from, to, err, want)
 		}
 	}
 	w.apply(p("10.1.0.3/32", "fd01::3/128"))
@@ -186,7 +185,7 @@ func TestSources(t *testing.T) {
 	may("10.1.0.4", vip, true)
 	may("fd01::3", vip6, true)
 	if o := w.apply(p("10.1.0.4/32")); len(o.Refused) > 0 {
-		t.Errorf("refused: %v", o.Refused)
+		t.Errorf("rejected = %v, want none", o.Refused)
 	}
 	may("10.1.0.4", vip, true)
 	may("10.1.0.3", vip, false)
@@ -202,16 +201,17 @@ func TestUDP(t *testing.T) {
 			got[ask(w.dialUDP(to))]++
 		}
 		if len(got) != 2 || got[""] > 0 {
-			t.Errorf("spread at %s = %v", to, got)
+			t.Errorf("replies from %s = %v, want both targets and no losses", to, got)
 		}
 	}
 	w.apply(both(lb.UDP, asIs))
 	if got := ask(w.dialUDP(vip)); got != "" {
-		t.Errorf("without members, %s answers", got)
+		t.Errorf("without targets: got a reply from %s, want none", got)
 	}
 }
 
-// TestSCTP has no SCTP sockets to use (the kernel may be without): a packet that opens an association must arrive.
+// The kernel may lack SCTP sockets, so the test sends a raw INIT packet and checks that it reaches
+// the target.
 func TestSCTP(t *testing.T) {
 	w := newWorld(t)
 	w.apply(newProgram().group("acme", "nodes", member(11, false)).pool("acme", "m3ua", "nodes", 2905).
@@ -233,9 +233,9 @@ func TestSCTP(t *testing.T) {
 	b := make([]byte, 200)
 	n, _, err := raw.ReadFrom(b)
 	if errors.Is(err, os.ErrDeadlineExceeded) || n < 4 {
-		t.Fatalf("no packet arrives at the member: %v", err)
+		t.Fatalf("target received no packet: %v", err)
 	}
 	if port := int(b[2])<<8 | int(b[3]); port != 2905 {
-		t.Errorf("it arrives at port %d, want 2905", port)
+		t.Errorf("destination port = %d, want 2905", port)
 	}
 }

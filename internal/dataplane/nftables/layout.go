@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	// slots of each spread. All proxies of a pool need the same, and the same hashSeed.
+	// slots is the size of a slot table. All proxies must use the same size and hashSeed to choose
+	// the same targets.
 	slots    = 256
 	hashSeed = 0x5eed
 )
 
-// family is what differs between the two families of addresses in the table.
+// family holds the sets, chain names and header offsets for IPv4 or IPv6.
 type family struct {
 	suffix   string
 	nfproto  byte
@@ -29,30 +30,32 @@ type family struct {
 	addrLen  int
 	saddr    uint32 // offset of the source address in the network header
 	daddr    uint32
-	userdata []byte // of the map from slots to members, so that `nft list` can print it
+	userdata []byte // type information that `nft list` needs to print the slots map
 	fe, port *set
 	node     *set
 	vips     *set
 	// assigned is the subset of vips that Fairlead itself added to the host.
 	assigned *set
 	members  *set
-	// admitted are the frontends whose sources are limited, for sources that may connect.
+	// restrictedFrontends maps frontends with source ranges to their marks. The rules consult it
+	// after checking the client's address.
 	admitted *set
 	limited  *set
-	// sources holds the allowed source ranges, by IP protocol number. One set with the protocol in
-	// its key would do, but nft 1.0.6 cannot restore that on Linux 7.3.
+	// sources holds one set of allowed source ranges per IP protocol number. A single set with the
+	// protocol in its key would be simpler, but nft 1.0.6 cannot restore it on Linux 7.3.
 	sources               map[byte]*set
 	registers             registers
-	vip, spray, translate string // chains
+	vip, spray, translate string // chain names
 }
 
-// registers are those that nft itself uses: it prints only what it could have written.
+// registers holds the register numbers that the nft command would choose. With other numbers, nft
+// cannot print the rules.
 type registers struct {
-	proto, port          uint32 // of a key that begins in register 1
+	proto, port          uint32 // fields of a concatenated key that starts in register 1
 	hashSource, hashPort uint32
 }
 
-// Types of nft, as `nft list` reads them.
+// Data type IDs that `nft list` uses to format set elements.
 const (
 	typeMark    = 19
 	typeIPv4    = 7
@@ -86,12 +89,13 @@ type set struct {
 
 func (s *set) isMap() bool { return s.dataLen > 0 }
 
-// layout is the whole table but for its elements.
+// layout describes the static part of the table: its sets, chains and rules, without set elements.
 type layout struct {
 	table  string
 	v4, v6 *family
-	// targets are the protocols and ports of members that see the client's address. (A set of ports alone would be a
-	// bitmap to the kernel, which finds elements by walking all.)
+	// targetPorts holds the protocol and port of targets whose pool preserves source IPs. The key
+	// includes the protocol because the kernel would store a port-only set as a bitmap, whose updates
+	// walk all elements.
 	targets *set
 	groups  *set
 	sets    []*set
@@ -104,16 +108,16 @@ func newLayout(table string) *layout {
 	l := &layout{table: table}
 	l.v4 = l.newFamily(family{
 		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: typeIPv4, addrLen: 4, saddr: 12, daddr: 16,
-		userdata: userdataSlots4, vip: "vip4", spray: "spread4", translate: "translate4",
+		userdata: userdataSlots4, vip: "vip4", spray: "select_target4", translate: "translate4",
 		registers: registers{proto: 9, port: 10, hashSource: 14, hashPort: 15},
 	})
 	l.v6 = l.newFamily(family{
 		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: typeIPv6, addrLen: 16, saddr: 8, daddr: 24,
-		userdata: userdataSlots6, vip: "vip6", spray: "spread6", translate: "translate6",
+		userdata: userdataSlots6, vip: "vip6", spray: "select_target6", translate: "translate6",
 		registers: registers{proto: 2, port: 13, hashSource: 14, hashPort: 18},
 	})
-	l.targets = l.add(&set{name: "targets", keyType: concat(typeProto, typeService), keyLen: 8})
-	l.groups = l.add(&set{name: "groups", keyType: typeMark, keyLen: 4, userdata: userdataHost})
+	l.targets = l.add(&set{name: "target_ports", keyType: concat(typeProto, typeService), keyLen: 8})
+	l.groups = l.add(&set{name: "marks", keyType: typeMark, keyLen: 4, userdata: userdataHost})
 	l.forward, l.reply = l.newPathCheck("forward", dataplane.ForwardDropped), l.newPathCheck("reply", dataplane.NoReplies)
 	b := &nl.Batch{}
 	l.addTo(b, "")
@@ -137,9 +141,9 @@ func (l *layout) newFamily(f family) *family {
 	f.node = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: f.userdata})
 	f.vips = l.add(&set{name: "vips" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.assigned = l.add(&set{name: "assigned" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.members = l.add(&set{name: "members" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.admitted = l.add(&set{name: "admitted" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
-	f.limited = l.add(&set{name: "limited" + f.suffix, keyType: frontend, keyLen: length})
+	f.members = l.add(&set{name: "targets" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
+	f.admitted = l.add(&set{name: "restricted_frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
+	f.limited = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length})
 	f.sources = map[byte]*set{}
 	for _, p := range ipProtocols {
 		f.sources[p] = l.add(&set{
@@ -151,10 +155,10 @@ func (l *layout) newFamily(f family) *family {
 	return &f
 }
 
-// frontends are the maps that have frontends' marks, and count their connections.
+// frontends returns the maps from frontends to marks. Their elements have connection counters.
 func (l *layout) frontends() []*set { return []*set{l.v4.fe, l.v4.admitted, l.v6.fe, l.v6.admitted} }
 
-// of is the family of an address.
+// familyOf returns the IP family of a.
 func (l *layout) of(a netip.Addr) *family {
 	if a.Is4() {
 		return l.v4
@@ -189,7 +193,8 @@ func protocolOf(n byte) lb.Protocol {
 	return ""
 }
 
-// Each component of a key fills 4 bytes or a multiple; marks and slots are in the host's order, the rest in the network's.
+// Each field of a concatenated key is padded to a multiple of 4 bytes. Marks and slots use host
+// byte order, and all other fields use network byte order.
 
 func frontendKey(s lb.Socket) []byte {
 	k := append(make([]byte, 0, 40), s.Address.AsSlice()...)
@@ -218,7 +223,7 @@ func targetKey(p uint16) []byte {
 
 func portValue(p uint16) []byte { return binary.BigEndian.AppendUint16(nil, p) }
 
-// sourceRange is the first and last key of a source that may reach a socket.
+// sourceRange returns the first and last key of the set interval that allows prefix p to reach s.
 func sourceRange(s lb.Socket, p netip.Prefix) (first, last []byte) {
 	first = slices.Concat(s.Address.AsSlice(), portValue(s.Port), []byte{0, 0}, p.Addr().AsSlice())
 	last = slices.Clone(first)
@@ -231,13 +236,15 @@ func sourceRange(s lb.Socket, p netip.Prefix) (first, last []byte) {
 
 func u32le(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
 
-// What nft keeps beside sets to print them as they were written: byte orders, and expressions for `typeof`.
+// The nft command needs this user data to print a set. It encodes byte orders and `typeof`
+// expressions.
 var (
 	userdataNet      = append([]byte{0, 4}, u32le(2)...)
 	userdataHost     = append([]byte{0, 4}, u32le(1)...)
 	userdataHostData = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(1)...)
 	userdataNetData  = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(2)...)
-	// typeof ct mark . numgen random mod 256 : ip daddr, and ip6 daddr. (1.0.6 cannot read back a jhash there.)
+	// These encode "typeof ct mark . numgen random mod 256 : ip daddr" and its IPv6 form. They use
+	// numgen because nft 1.0.6 cannot parse jhash here.
 	userdataSlots4 = userdataSlots(0x0c, 0x0c)
 	userdataSlots6 = userdataSlots(0x0d, 0x09)
 )

@@ -66,7 +66,7 @@ func TestUnallocatedPortsOfHostAddressStayOpen(t *testing.T) {
 			w.serveUDP(8080, 11)
 			w.serveOnHost("22")
 			// Complete offloaded checksums on egress, as a NIC would, so that the target verifies them.
-			w.run(w.host, "ethtool", "-K", "members", "tx", "off")
+			w.run(w.host, "ethtool", "-K", "targets", "tx", "off")
 			for _, assign := range []bool{false, true} {
 				b := newProgram().group("acme", "nodes", member(11, f.ipv6)).pool("acme", "web", "nodes", 8080)
 				for _, address := range []string{f.host, f.vip} {

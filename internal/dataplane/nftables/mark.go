@@ -1,42 +1,48 @@
 package nftables
 
-// A connection's mark (ct mark) says that it is ours, which spread chose its member, and what to do with it:
+// mark is a conntrack mark (ct mark). It identifies a connection as Fairlead's, and holds flags and
+// the ID of the slot table that chose the target:
 //
-//	 31       24  23   22    21     20      19      18       0
-//	┌───────────┬────┬─────┬──────┬────┬───────────┬──────────┐
-//	│   0x1b    │cut │told │ keep │ ip │ delegated │ spread   │
-//	└───────────┴────┴─────┴──────┴────┴───────────┴──────────┘
+//	bits 31-24  0x1b (markBase)
+//	bit  23     markTerminated
+//	bit  22     markClientReset
+//	bit  21     markPreserveSource
+//	bit  20     markHashClientIP
+//	bit  19     markDelegated
+//	bits 18-0   slot table ID
 //
-// The maps are keyed by the mark without the bits of markState.
+// Map keys omit the bits in markState.
 type mark uint32
 
 const (
 	markBase mark = 0x1b000000
 	markMask mark = 0xff000000
-	// markCut: the connection has been ended; each side is reset at its next packet.
+	// markTerminated makes the rules reset each side of the connection on its next packet.
 	markCut mark = 1 << 23
-	// markTold: the client's end of it has been told.
+	// markClientReset means that a reset has been sent to the client.
 	markTold mark = 1 << 22
-	// markKeep: members see the client's address.
+	// markPreserveSource disables masquerading, so that the target sees the client's address.
 	markKeep mark = 1 << 21
-	// markIP: the client's address alone chooses the member.
+	// markHashClientIP selects the target by the client's address only, without its port.
 	markIP mark = 1 << 20
-	// markDelegated: the target is a port of this host, and kube-proxy translated the connection.
+	// markDelegated means that the target is a port of this host and kube-proxy translated the
+	// connection.
 	markDelegated mark = 1 << 19
-	// markState covers the bits that differ between connections of one spread.
+	// markState covers the bits that differ between connections that use the same slot table.
 	markState = markCut | markTold | markDelegated
-	// markIDs bounds the ids of spreads.
+	// markIDs is the exclusive upper bound of slot table IDs.
 	markIDs mark = 1 << 19
 )
 
-// spread is the mark of the spread that chose the connection's member.
+// withoutState clears the per-connection bits, which leaves the mark of the slot table.
 func (m mark) spread() mark { return m &^ markState }
 
 func (m mark) ours() bool { return m&markMask == markBase }
 
 func (m mark) cut() bool { return m&markCut != 0 }
 
-// marks hands out marks for spreads. What was freed last is used last: connections may still have it.
+// markAllocator allocates marks for slot tables. It cycles through all IDs before reusing one,
+// because old connections may still carry a freed mark.
 type marks struct {
 	used map[mark]bool
 	next mark
@@ -44,7 +50,7 @@ type marks struct {
 
 func newMarks() *marks { return &marks{used: map[mark]bool{}, next: 1} }
 
-// take makes a mark with these bits; 0 if all are used.
+// allocate returns an unused mark with the given flag bits, or 0 if none is available.
 func (m *marks) take(bits mark) mark {
 	for range markIDs {
 		id := m.next
@@ -59,7 +65,7 @@ func (m *marks) take(bits mark) mark {
 	return 0
 }
 
-// claim says that a mark is in use.
+// claim records that mark k is already in use.
 func (m *marks) claim(k mark) {
 	id := k % markIDs
 	m.used[id] = true

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// metrics are read from the kernel when they are asked for.
+// metrics is a Prometheus collector that reads the kernel's counters on each scrape.
 type metrics struct {
 	d          *Dataplane
 	registerer prometheus.Registerer
@@ -20,17 +20,18 @@ type metrics struct {
 	accepted, perFrontend, turnedAway, entries, entriesMax, frontends, leaving *prometheus.Desc
 
 	mu sync.Mutex
-	// sweeping is the processor time that counting connections took.
+	// scanCPU is the CPU time spent on conntrack scans.
 	sweeping prometheus.Counter
 	failures prometheus.Counter
-	// seen and gone make one count of what the kernel begins anew with each element.
+	// seen holds each frontend's connection counter from the previous scrape.
 	seen map[lb.FrontendID]count64
 }
 
-// count64 is a count that goes on where the kernel's begins anew.
+// frontendCounter keeps a total that stays monotonic when a map element is replaced and its kernel
+// counter restarts at zero.
 type count64 struct {
 	kernel, before uint64
-	// set and mark tell the element that counts from the one before.
+	// set and mark identify the map element. If either changes, the element was replaced.
 	set  *set
 	mark mark
 }
@@ -43,15 +44,15 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 	}
 	m := &metrics{
 		d: d, registerer: r, seen: map[lb.FrontendID]count64{},
-		accepted:    describe("proxy_accepted_total", "Clients' connections accepted.", "tenant", "loadbalancer"),
-		perFrontend: describe("nftables_frontend_connections_total", "New connections by frontend, those for which there was no member among them.", "tenant", "loadbalancer", "address", "protocol", "port"),
-		turnedAway:  describe("nftables_turned_away_total", "Packets turned away, by cause: nobody (no such port, or no member), denied (not among the sources), astray (of no connection that is known).", "because"),
-		entries:     describe("nftables_conntrack_entries", "Connections that the kernel follows in this network namespace, ours and others."),
-		entriesMax:  describe("nftables_conntrack_entries_max", "How many it can follow; new ones beyond are dropped."),
-		frontends:   describe("proxy_listeners", "Sockets served."),
-		leaving:     describe("nftables_leaving", "Members and frontends whose connections are counted until they have ended, by kind.", "kind"),
-		sweeping:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_counting_seconds_total", Help: "Processor time that counting connections took."}),
-		failures:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Counters that could not be read."}),
+		accepted:    describe("proxy_accepted_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
+		perFrontend: describe("nftables_frontend_connections_total", "Total number of new connections per frontend, including those rejected because no target was available.", "tenant", "loadbalancer", "address", "protocol", "port"),
+		turnedAway:  describe("nftables_turned_away_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "because"),
+		entries:     describe("nftables_conntrack_entries", "Number of conntrack entries in the proxy's network namespace, including those of other programs."),
+		entriesMax:  describe("nftables_conntrack_entries_max", "Maximum number of conntrack entries. The kernel drops new connections when the table is full."),
+		frontends:   describe("proxy_listeners", "Number of active listeners."),
+		leaving:     describe("nftables_leaving", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
+		sweeping:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_counting_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
+		failures:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
 	}
 	if r != nil {
 		r.MustRegister(m)
@@ -126,7 +127,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 				return
 			}
 			c := m.seen[id]
-			if mark := markOf(e.value); e.packets < c.kernel || set != c.set || mark != c.mark { // Another element has taken its place.
+			if mark := markOf(e.value); e.packets < c.kernel || set != c.set || mark != c.mark { // The element was replaced.
 				c.before += c.kernel
 				c.set, c.mark = set, mark
 			}
@@ -139,7 +140,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 		if !errors.Is(err, nl.ErrInterrupted) {
 			m.failures.Inc()
 		}
-		for _, id := range served { // What was not read is as it was.
+		for _, id := range served { // Keep the previous value of counters that could not be read.
 			if c, ok := m.seen[id]; ok && seen[id] == (count64{}) {
 				seen[id] = c
 			}

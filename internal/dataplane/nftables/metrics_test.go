@@ -30,26 +30,26 @@ func TestMetricsAreReadFromTheKernel(t *testing.T) {
 		}
 	}
 	expect(`
-# HELP fairlead_proxy_accepted_total Clients' connections accepted.
+# HELP fairlead_proxy_accepted_total Total number of client connections accepted.
 # TYPE fairlead_proxy_accepted_total counter
 fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 5
-# HELP fairlead_nftables_frontend_connections_total New connections by frontend, those for which there was no member among them.
+# HELP fairlead_nftables_frontend_connections_total Total number of new connections per frontend, including those rejected because no target was available.
 # TYPE fairlead_nftables_frontend_connections_total counter
 fairlead_nftables_frontend_connections_total{address="198.18.0.1",loadbalancer="web",port="80",protocol="TCP",tenant="acme"} 3
 fairlead_nftables_frontend_connections_total{address="2001:db8::1",loadbalancer="web",port="80",protocol="TCP",tenant="acme"} 2
 `, "fairlead_proxy_accepted_total", "fairlead_nftables_frontend_connections_total")
 	expect(`
-# HELP fairlead_nftables_turned_away_total Packets turned away, by cause: nobody (no such port, or no member), denied (not among the sources), astray (of no connection that is known).
+# HELP fairlead_nftables_turned_away_total Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).
 # TYPE fairlead_nftables_turned_away_total counter
 fairlead_nftables_turned_away_total{because="astray"} 0
 fairlead_nftables_turned_away_total{because="denied"} 0
 fairlead_nftables_turned_away_total{because="nobody"} 1
 `, "fairlead_nftables_turned_away_total")
-	// Its element is another one after this, and begins anew.
+	// Changing the hash replaces the map element, which resets its kernel counter.
 	w.apply(both(lb.TCP, byClient, 11))
 	w.spread("", vip, 1)
 	expect(`
-# HELP fairlead_proxy_accepted_total Clients' connections accepted.
+# HELP fairlead_proxy_accepted_total Total number of client connections accepted.
 # TYPE fairlead_proxy_accepted_total counter
 fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 6
 `, "fairlead_proxy_accepted_total")
@@ -61,7 +61,7 @@ fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 6
 	w.spread("10.1.0.3", vip, 2)
 	w.dial(w.client, "10.1.0.2", vip)
 	expect(`
-# HELP fairlead_proxy_accepted_total Clients' connections accepted.
+# HELP fairlead_proxy_accepted_total Total number of client connections accepted.
 # TYPE fairlead_proxy_accepted_total counter
 fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 8
 `, "fairlead_proxy_accepted_total")
@@ -70,6 +70,6 @@ fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 8
 	}
 	w.dp.Close(w.ctx)
 	if n, err := testutil.GatherAndCount(r); err != nil || n > 0 {
-		t.Errorf("after close there are %d series, %v", n, err)
+		t.Errorf("after Close: got %d series and error %v, want none", n, err)
 	}
 }

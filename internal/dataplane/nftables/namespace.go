@@ -11,10 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// namespace is the network namespace that is served.
+// namespace is the network namespace in which the data plane operates.
 type namespace struct{ file *os.File }
 
-// openNamespace opens the one of this name; without a name, that of the calling thread.
+// openNamespace opens a network namespace by path or by its name in /run/netns. An empty name
+// selects the calling thread's namespace.
 func openNamespace(name string) (*namespace, error) {
 	path := name
 	switch {
@@ -36,7 +37,7 @@ func openNamespace(name string) (*namespace, error) {
 func (n *namespace) do(f func() error) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
+		runtime.LockOSThread() // The thread stays locked so that it exits with the goroutine.
 		if err := unix.Setns(int(n.file.Fd()), unix.CLONE_NEWNET); err != nil {
 			done <- fmt.Errorf("entering network namespace %s: %w", n.file.Name(), err)
 			return
@@ -48,7 +49,7 @@ func (n *namespace) do(f func() error) error {
 
 func (n *namespace) close() { n.file.Close() }
 
-// sysctls reads switches of the namespace; what does not exist there is "".
+// sysctls reads the named sysctls in the namespace. A missing sysctl has the value "".
 func (n *namespace) sysctls(names ...string) (map[string]string, error) {
 	out := map[string]string{}
 	err := n.do(func() error {

@@ -15,20 +15,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Name is the word for this data plane in flags, reports and metrics.
+// Name identifies this data plane in flags, status reports and metrics.
 const Name = "nftables"
 
 var errClosed = errors.New("the data plane is closed")
 
-// Dataplane serves a Program by one table of the kernel's.
+// Dataplane implements dataplane.Dataplane with a single nftables table.
 type Dataplane struct {
 	o       Options
 	log     *slog.Logger
 	layout  *layout
 	ns      *namespace
 	metrics *metrics
-	// tables and flows are connections to nf_tables and conntrack. reads is another one to nf_tables,
-	// so that no change waits for a long list.
+	// tables and flows are the netlink connections to nf_tables and conntrack. reads is a second
+	// nf_tables connection, so that long dumps do not delay updates.
 	tables, reads, flows *nl.Conn
 	probes               *prober
 
@@ -39,15 +39,17 @@ type Dataplane struct {
 	watching    sync.WaitGroup
 	watchOnce   sync.Once
 
-	// mu is held by Apply and for moments by what watches connections.
+	// mu guards the fields below. Apply holds it throughout, and conntrack scans hold it briefly.
 	mu     sync.Mutex
 	closed bool
-	// begun: what ran was read. stale: what is wanted must be worked out anew from the whole Program.
+	// started is true once the kernel's state has been read. stale is true if the desired state must
+	// be rebuilt from the whole configuration.
 	begun, stale bool
-	// missing: the table is to be made, instead of another one with replace.
+	// createTable is true if the next commit must create the table. replaceTable is true if it must
+	// first delete a table with a different layout.
 	missing, replace bool
 
-	// program is what was applied last.
+	// config is the last applied configuration.
 	program   *lb.Program
 	guarded   guarded
 	health    lb.Health
@@ -62,28 +64,29 @@ type Dataplane struct {
 	vips      map[netip.Addr]*address
 	members   map[netip.Addr]*address
 	targets   map[uint16]*target
-	// serving counts in how many groups a member stands that may get connections.
+	// serving counts, for each target, the groups in which it is not draining.
 	serving map[tenantMember]int
 	marks   *marks
 	dirty   dirty
-	// refused are the frontends that can't be served as they are wanted, and why.
+	// rejected maps each frontend that could not be configured to the cause.
 	refused map[lb.FrontendID]lb.Problem
 
-	// closedTo are the families that this host does not forward, with the sysctl that says so.
+	// forwardingDisabled maps each IP family that the host does not forward to the sysctl that
+	// enables forwarding.
 	closedTo map[*family]string
 
 	leaving  leaving
 	assigned assigned
 }
 
-// dirty are those of which want and have may differ.
+// dirty holds the objects whose desired state may differ from the kernel's.
 type dirty struct {
 	spreads map[*spread]struct{}
 	sockets map[*socket]struct{}
 	vips    map[*address]struct{}
 	members map[*address]struct{}
 	targets map[*target]struct{}
-	// slots are spreads whose slots are to be worked out again.
+	// slots holds the slot tables whose desired contents must be recomputed.
 	slots map[*spread]struct{}
 }
 
@@ -96,7 +99,7 @@ func newDirty() dirty {
 
 var _ dataplane.Dataplane = (*Dataplane)(nil)
 
-// New returns a data plane that has looked at nothing and changed nothing yet.
+// New returns a data plane. It does not read or modify nftables until Recover or Apply is called.
 func New(o Options) (*Dataplane, error) {
 	o = o.complete()
 	ns, err := openNamespace(o.Namespace)
@@ -139,10 +142,11 @@ func (*Dataplane) Name() string { return Name }
 // Changed implements dataplane.Dataplane.
 func (d *Dataplane) Changed() <-chan struct{} { return d.changed }
 
-// Observe implements dataplane.Dataplane. It is what was counted last.
+// Observe implements dataplane.Dataplane. It returns the counts from the last conntrack scan.
 func (d *Dataplane) Observe() dataplane.Observation { return *d.observation.Load() }
 
-// Close lets go of the kernel and leaves it as it is: what was applied goes on being served.
+// Close stops the background goroutine and closes the sockets. The table stays in the kernel and
+// keeps forwarding traffic.
 func (d *Dataplane) Close(context.Context) error {
 	d.mu.Lock()
 	if d.closed {
@@ -170,8 +174,8 @@ func (d *Dataplane) release() {
 	d.ns.close()
 }
 
-// Purge takes away all that the data plane put into the kernel: the table and the addresses. Connections that
-// are open lose their way.
+// Purge deletes the table and the addresses that the data plane added to the host. This breaks open
+// connections.
 func (d *Dataplane) Purge() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -186,7 +190,7 @@ func (d *Dataplane) Purge() error {
 		b := &nl.Batch{}
 		b.Add(unix.NFT_MSG_DELTABLE, 0, unix.NFPROTO_INET, tableAttrs(d.layout.table))
 		if err := d.tables.Commit(b); err != nil {
-			return fmt.Errorf("deleting table inet %s: %w", d.layout.table, err)
+			return fmt.Errorf("deleting nftables table inet %s: %w", d.layout.table, err)
 		}
 	}
 	d.program = nil

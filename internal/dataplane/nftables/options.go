@@ -8,23 +8,24 @@ import (
 )
 
 const (
-	// DefaultTable is the name of our table, of family inet.
+	// DefaultTable is the default for Options.Table.
 	DefaultTable = "fairlead"
-	// DefaultOrphanTimeout is that of pools that say nothing.
+	// DefaultOrphanTimeout is the default for Options.OrphanTimeout.
 	DefaultOrphanTimeout = 5 * time.Minute
 )
 
-// Options of the data plane.
+// Options configures the data plane.
 type Options struct {
 	Logger *slog.Logger
-	// Registerer gets the metrics; nil: nobody does.
+	// Registerer registers the metrics. If it is nil, no metrics are exported.
 	Registerer prometheus.Registerer
-	// Namespace is the network namespace to serve in: a path, or the name of one in /run/netns. Empty: that of the
-	// thread that calls New.
+	// Namespace is the network namespace to use, as a path or a name in /run/netns. It defaults to
+	// the namespace of the thread that calls New.
 	Namespace string
-	// Table is the name of our table (of family inet); no other is touched.
+	// Table is the name of the inet table to manage. The data plane modifies no other table.
 	Table string
-	// OrphanTimeout bounds connections that a former process left without saying for how long.
+	// OrphanTimeout is the drain timeout for connections inherited from a previous process whose
+	// configured timeout is unknown.
 	OrphanTimeout time.Duration
 }
 

@@ -14,7 +14,8 @@ const (
 	// pathTimeout is how long the kernel remembers a mark's last packet, and therefore how long a
 	// fault is reported after clients have stopped trying.
 	pathTimeout = 10 * time.Minute
-	// pathLag is how much older than the last attempt the last success may be.
+	// pathLag is how long connection attempts may continue after the last success before a fault is
+	// reported.
 	pathLag = 5 * time.Second
 )
 

@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// plan works out what is wanted after changes, and notes as dirty what may differ from what the kernel has.
+// plan applies changes to the desired state and marks the affected objects as dirty.
 func (d *Dataplane) plan(changes *lb.Changes) {
 	for _, c := range changes.Groups {
 		d.planGroup(c)
@@ -48,7 +48,7 @@ func (d *Dataplane) plan(changes *lb.Changes) {
 	clear(d.dirty.slots)
 }
 
-// forget lets go of all that is wanted, not of what the kernel has.
+// resetDesired clears the desired state. It keeps the cached kernel state.
 func (d *Dataplane) forget() {
 	for _, s := range d.byMark {
 		s.want, s.group, s.pool = nil, nil, nil
@@ -128,14 +128,14 @@ func newGroup(key groupKey) *group {
 	return &group{key: key, tag: key.tag(), g: &lb.Group{ID: key.id}, addresses: map[netip.Addr]struct{}{}, spreads: map[*spread]struct{}{}}
 }
 
-// dropGroup forgets a group that has no members, unless a pool still asks for it.
+// dropGroup deletes g if it has no targets and no pool refers to it.
 func (d *Dataplane) dropGroup(g *group) {
 	if g != nil && len(g.g.Members)+len(g.spreads) == 0 {
 		delete(d.groups, g.key)
 	}
 }
 
-// countServing counts in how many groups of its tenant each member stands, not draining.
+// countServing adds n to d.serving for each target in g that is not draining.
 func (d *Dataplane) countServing(g *group, n int) {
 	for i := range g.g.Members {
 		m := &g.g.Members[i]
@@ -149,7 +149,7 @@ func (d *Dataplane) countServing(g *group, n int) {
 	}
 }
 
-// usable says that packets can be sent to a member's address.
+// isUsable reports whether a is a plain IPv4 or IPv6 address that can be used as a target.
 func usable(a netip.Addr) bool { return a.IsValid() && !a.Is4In6() && a.Zone() == "" }
 
 func (d *Dataplane) countMember(a netip.Addr, n int) {
@@ -162,7 +162,8 @@ func (d *Dataplane) countMember(a netip.Addr, n int) {
 	d.dirty.members[m] = struct{}{}
 }
 
-// use counts what needs one of our addresses, and what needs it to be on this host.
+// refVIP adjusts the two reference counts of a load balancer address. One keeps the address in the
+// table, and the other keeps it on the host.
 func (d *Dataplane) use(a netip.Addr, users, assigners int) {
 	v := d.vips[a]
 	if v == nil {
@@ -181,8 +182,8 @@ func one(yes bool) int {
 	return 0
 }
 
-// hold has a socket need its address while it is wanted or in the kernel: until its last connection is known of, an
-// address must not seem to be somebody else's.
+// updateSocketRefs makes s hold a reference to its address while s is desired or still in the
+// kernel. This prevents the address from being released before the socket starts draining.
 func (d *Dataplane) hold(s *socket) {
 	served := s.have != nil && s.have.served()
 	users := one(s.want != nil || served)
@@ -193,7 +194,7 @@ func (d *Dataplane) hold(s *socket) {
 	}
 }
 
-// staleByHealth notes the spreads that other verdicts concern.
+// invalidateByHealth marks the slot tables affected by health changes for recomputation.
 func (d *Dataplane) staleByHealth(changes []lb.HealthChange) {
 	for _, c := range changes {
 		for s := range d.byCheck[c.Probe.Check] {
@@ -226,7 +227,8 @@ func (d *Dataplane) planPool(key poolKey, p *lb.Pool) {
 	}
 }
 
-// aim counts the port of members that see clients; of no pool, none.
+// updateTargetPortRef releases o's reference to its target port, and takes a new one if p preserves
+// source IPs. p is nil if the pool was removed.
 func (d *Dataplane) aim(o *pool, p *lb.Pool) {
 	if o.target != nil {
 		o.target.users--
@@ -239,7 +241,7 @@ func (d *Dataplane) aim(o *pool, p *lb.Pool) {
 	}
 }
 
-// target is that of a port, to be looked at by the next change.
+// touchTargetPort returns the entry for port, creating it if necessary, and marks it as dirty.
 func (d *Dataplane) target(port uint16) *target {
 	t := d.targets[port]
 	if t == nil {
@@ -268,7 +270,7 @@ func (d *Dataplane) leaveSpread(s *spread, o *pool) {
 		s.pool = other.p
 		return
 	}
-	// Nobody uses it. Its connections go on, and its mark with them.
+	// No pool uses the slot table anymore. Its mark stays allocated until its connections close.
 	delete(d.spreads, s.key)
 	delete(d.byCheck[s.key.Check], s)
 	if len(d.byCheck[s.key.Check]) == 0 {
@@ -283,8 +285,8 @@ func (d *Dataplane) leaveSpread(s *spread, o *pool) {
 	d.dirty.spreads[s] = struct{}{}
 }
 
-// spread returns the spread of this key: the one that runs, or that ran once and has connections, or a new one; nil
-// if there are too many.
+// ensureSlotTable returns the slot table for key. It reuses an active or draining one if possible,
+// and otherwise creates one. It returns nil if no mark is available.
 func (d *Dataplane) spread(key spreadKey) *spread {
 	if s := d.spreads[key]; s != nil {
 		return s
@@ -302,7 +304,7 @@ func (d *Dataplane) spread(key spreadKey) *spread {
 	s.key, s.tag = key, key.groupKey().tag()
 	d.spreads[key] = s
 	g := d.groups[key.groupKey()]
-	if g == nil { // A Program without its group is not whole; clients are refused as with no member.
+	if g == nil { // Treat a missing group as empty, so that clients are rejected.
 		g = newGroup(key.groupKey())
 		d.groups[g.key] = g
 	}
@@ -356,7 +358,7 @@ func (d *Dataplane) planListener(c lb.ListenerChange) {
 	s := d.socket(c.Socket)
 	s.owner = lb.FrontendID{}
 	if c.New != nil && len(c.New.Frontends) > 0 {
-		// Today a socket has one frontend; were there more, the first would be served.
+		// A socket currently has only one frontend. Any others are ignored.
 		s.owner = c.New.Frontends[0]
 	}
 	d.planSocket(c.Socket)
@@ -371,7 +373,7 @@ func (d *Dataplane) socket(at lb.Socket) *socket {
 	return s
 }
 
-// planSocket works out how a socket is to be served.
+// planSocket recomputes the desired route of a socket.
 func (d *Dataplane) planSocket(at lb.Socket) {
 	s := d.socket(at)
 	s.want = d.route(s)
@@ -389,15 +391,15 @@ func (d *Dataplane) route(s *socket) *route {
 		p = f.pool.p
 	}
 	if why := impossible(f.f, p); why != "" {
-		d.refuse(f.f.ID, reasonInvalid, why+"; mend it, then it is served")
+		d.refuse(f.f.ID, reasonInvalid, why+"; correct the load balancer's configuration")
 		return nil
 	}
 	if name := d.closedTo[d.layout.of(s.at.Address)]; name != "" {
-		d.refuse(f.f.ID, reasonPending, fmt.Sprintf("this host forwards no packets to targets; the operator of the proxies must set sysctl %s=1 there", name))
+		d.refuse(f.f.ID, reasonPending, fmt.Sprintf("IP forwarding is disabled on the proxy host; the load balancer administrator must set sysctl %s=1", name))
 		return nil
 	}
 	if f.pool.spread == nil {
-		d.refuse(f.f.ID, reasonPending, "this host has no more room for groups of targets; take some away")
+		d.refuse(f.f.ID, reasonPending, "the proxy has reached its limit of distinct target sets; remove unused load balancers")
 		return nil
 	}
 	delete(d.refused, f.f.ID)
@@ -417,7 +419,7 @@ func (d *Dataplane) route(s *socket) *route {
 func (d *Dataplane) refuse(id lb.FrontendID, reason, message string) {
 	p := problem(id, "", reason, message)
 	if d.refused[id] != p {
-		d.log.Info("frontend refused", "tenant", id.Tenant, "loadbalancer", id.LoadBalancer, "socket", id.Socket().String(), "reason", reason, "message", message)
+		d.log.Info("rejected frontend configuration", "tenant", id.Tenant, "loadbalancer", id.LoadBalancer, "socket", id.Socket().String(), "reason", reason, "message", message)
 	}
 	d.refused[id] = p
 }

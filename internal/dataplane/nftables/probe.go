@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// probeMark is on the packets that we forge: conntrack does not look at them.
+// probeMark is the packet mark that exempts probes from connection tracking.
 const probeMark = 0x1bfa17ed
 
-// prober sends packets into connections that were cut. A segment that does not fit is answered by where the other
-// end stands, and that answer comes by here, where the table makes a reset of it: so both ends learn at once what
-// they else would learn when they next have something to say.
+// prober makes both ends of a terminated TCP connection notice immediately, even if they are idle.
+// It sends a segment with an invalid sequence number. The peer responds with an ACK, which triggers
+// the table's reset rules.
 type prober struct{ fd4, fd6 int }
 
 func newProber() (*prober, error) {
@@ -25,7 +25,7 @@ func newProber() (*prober, error) {
 	}
 	if err != nil {
 		p.close()
-		return nil, fmt.Errorf("opening a raw socket (this needs CAP_NET_RAW): %w", err)
+		return nil, fmt.Errorf("opening a raw socket (requires CAP_NET_RAW): %w", err)
 	}
 	return p, nil
 }
@@ -54,10 +54,11 @@ func (p *prober) close() {
 	}
 }
 
-// probe sends a segment that can't fit. Errors don't matter: it only hastens what comes anyway.
+// probe sends a TCP segment with an invalid sequence number. Callers may ignore errors, because the
+// peer is reset anyway when it next sends a packet.
 func (p *prober) probe(from, to netip.AddrPort) error {
 	if from.Addr().Is4() != to.Addr().Is4() || !from.IsValid() || !to.IsValid() {
-		return errors.New("not of one family")
+		return errors.New("source and destination must be valid addresses of the same IP family")
 	}
 	b := segment(from, to)
 	if to.Addr().Is4() {
@@ -66,7 +67,7 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 	return unix.Sendto(p.fd6, b, 0, &unix.SockaddrInet6{Addr: to.Addr().As16()})
 }
 
-// segment is a TCP segment without data, acknowledging nothing in particular.
+// buildProbe returns an IP packet with an empty TCP ACK whose sequence numbers are zero.
 func segment(from, to netip.AddrPort) []byte {
 	tcp := make([]byte, 20)
 	binary.BigEndian.PutUint16(tcp, from.Port())
@@ -77,7 +78,7 @@ func segment(from, to netip.AddrPort) []byte {
 	binary.BigEndian.PutUint16(tcp[16:], fold(sum))
 	if len(src) == 4 {
 		ip := make([]byte, 20, 40)
-		ip[0], ip[8], ip[9] = 0x45, 64, unix.IPPROTO_TCP // length and checksum are the kernel's to fill in
+		ip[0], ip[8], ip[9] = 0x45, 64, unix.IPPROTO_TCP // The kernel fills in the length and checksum.
 		binary.BigEndian.PutUint16(ip[2:], 40)
 		copy(ip[12:], src)
 		copy(ip[16:], dst)
@@ -91,7 +92,7 @@ func segment(from, to netip.AddrPort) []byte {
 	return append(ip, tcp...)
 }
 
-// add adds to an internet checksum.
+// addChecksum adds b to a running Internet checksum.
 func add(sum uint32, b []byte) uint32 {
 	for i := 0; i+1 < len(b); i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(b[i:]))

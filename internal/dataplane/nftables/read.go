@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// running is what the kernel has in our table.
+// kernelState holds the contents of the table as read from the kernel.
 type running struct {
-	// exists: there is a table of our name; current: of this layout.
+	// exists is true if the table exists, and current is true if it has the expected layout version.
 	exists, current         bool
 	sockets                 map[lb.Socket]*runningSocket
 	spreads                 map[mark]*runningSpread
@@ -27,7 +27,7 @@ type running struct {
 type runningSocket struct {
 	mark mark
 	port uint16
-	// open, admitted: the map of that name has its mark.
+	// inFrontends and inRestrictedFrontends record which maps contain the socket.
 	open, admitted   bool
 	hasPort, limited bool
 	sources          []sourceKeys
@@ -35,7 +35,7 @@ type runningSocket struct {
 	accepts          uint64
 }
 
-// sourceKeys are the first and last key of a range of sources.
+// sourceKeys holds the first and last set key of a source range.
 type sourceKeys struct{ first, last string }
 
 type runningSpread struct {
@@ -62,10 +62,10 @@ func (r *running) spread(m mark) *runningSpread {
 	return out
 }
 
-// errForeign is that somebody else's table has our name.
-var errForeign = errors.New("belongs to somebody else; choose another name or delete it")
+// errForeign means that another program's table has the configured name.
+var errForeign = errors.New("was not created by Fairlead; delete it or use another table name")
 
-// read reads what runs. It is whole: if the table changes meanwhile it reads again.
+// read returns a consistent snapshot of the table. It retries if the table changes during the read.
 func (l *layout) read(c *nl.Conn) (*running, error) {
 	var err error
 	for range 5 {
@@ -98,15 +98,16 @@ func (l *layout) readOnce(c *nl.Conn) (*running, error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("reading the tables: %w", err)
+		return nil, fmt.Errorf("listing nftables tables: %w", err)
 	}
 	if foreign {
-		return nil, fmt.Errorf("table inet %s %w", l.table, errForeign)
+		return nil, fmt.Errorf("nftables table inet %s %w", l.table, errForeign)
 	}
 	if !r.exists {
 		return r, nil
 	}
-	// Of another layout, the spreads are what connections' marks still speak of, and the addresses may have some.
+	// If the table has a different layout, read only the marks and addresses, which open connections
+	// may still use.
 	sets := l.sets
 	if !r.current {
 		sets = []*set{l.groups, l.v4.vips, l.v6.vips}
@@ -116,7 +117,7 @@ func (l *layout) readOnce(c *nl.Conn) (*running, error) {
 			if !r.current && errors.Is(err, unix.ENOENT) {
 				continue
 			}
-			return nil, fmt.Errorf("reading set %s: %w", s.name, err)
+			return nil, fmt.Errorf("reading nftables set %s: %w", s.name, err)
 		}
 	}
 	return r, nil
@@ -124,7 +125,8 @@ func (l *layout) readOnce(c *nl.Conn) (*running, error) {
 
 func text(b []byte) string { return strings.TrimRight(string(b), "\x00") }
 
-// listed is an element as the kernel lists it; valid while the dump goes on.
+// dumpedElement is a set element read from the kernel. Its slices are valid only during the dump
+// callback.
 type listed struct {
 	key, last, value []byte
 	comment          string
@@ -182,7 +184,7 @@ func value(v []byte) []byte {
 	return nil
 }
 
-// packets reads a counter expression.
+// decodeCounterExpr returns the packet count of a counter expression.
 func packets(v []byte) (n uint64) {
 	for t, b := range nl.Attrs(v).All() {
 		if t == unix.NFTA_EXPR_DATA {
@@ -201,7 +203,7 @@ func counted(v []byte) (n uint64) {
 	return n
 }
 
-// take returns what notes the elements of s in r.
+// recorder returns a callback that stores the elements of s in r.
 func (r *running) take(l *layout, s *set) func(listed) {
 	if s == l.groups {
 		return func(e listed) {

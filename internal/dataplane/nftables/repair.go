@@ -13,24 +13,27 @@ import (
 )
 
 const (
-	// lookEvery is how often it is asked whether somebody else has changed rules. While nobody has, that is all it costs.
+	// driftCheckInterval is how often the data plane polls the ruleset generation to detect changes
+	// by other programs.
 	lookEvery = time.Second
-	// readEvery bounds how often our table is read whole because somebody has.
+	// fullReadInterval is the minimum time between full reads of the table after external ruleset
+	// changes.
 	readEvery = time.Minute
 )
 
-// guarded is what was last known of the kernel's rules, by which others' changes are noticed: `nft flush ruleset`
-// takes our table too.
+// driftState is used to detect ruleset changes by other programs. For example, `nft flush ruleset`
+// also deletes Fairlead's table.
 type guarded struct {
-	// generation of all rules, after our last change.
+	// generation is the last observed generation number of the whole ruleset.
 	generation uint32
-	// handle of our table; another one is another table.
+	// handle is the kernel's ID for the table. It changes if the table is recreated.
 	handle uint64
-	// commits of ours.
+	// commits counts the transactions that this process has committed.
 	commits int
-	// torn: our table is not what it should be, and could not be mended; that is tried again.
+	// repairPending is true if a repair of the table failed and must be retried.
 	torn bool
-	// changed by others since the table was read; read is when that was.
+	// changed is true if another program has modified the ruleset since the table was read at
+	// lastRead.
 	changed bool
 	read    time.Time
 }
@@ -46,7 +49,7 @@ func generation(c *nl.Conn) (id uint32, err error) {
 	return id, err
 }
 
-// handle of our table; 0: there is none.
+// handle returns the kernel's ID for the table, or 0 if the table does not exist.
 func (l *layout) handle(c *nl.Conn) (id uint64, err error) {
 	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Head(unix.NFPROTO_INET, 0), tableAttrs(l.table), nl.HeadLen, func(_ []byte, a nl.Attrs) {
 		for t, v := range a.All() {
@@ -61,7 +64,7 @@ func (l *layout) handle(c *nl.Conn) (id uint64, err error) {
 	return id, err
 }
 
-// commit puts c in effect and notes whether somebody else changed something since.
+// commit applies c and records whether another program has changed the ruleset in the meantime.
 func (d *Dataplane) commit(c *change) error {
 	if c.empty() {
 		return nil
@@ -71,20 +74,20 @@ func (d *Dataplane) commit(c *change) error {
 	}
 	id, err := generation(d.tables)
 	if err != nil {
-		return fmt.Errorf("asking for the rules' generation: %w", err)
+		return fmt.Errorf("reading the nftables ruleset generation: %w", err)
 	}
 	d.guarded.changed = d.guarded.changed || id != d.guarded.generation+1
 	d.guarded.generation = id
 	d.guarded.commits++
 	if c.whole {
 		if d.guarded.handle, err = d.layout.handle(d.tables); err != nil {
-			return fmt.Errorf("asking for table inet %s: %w", d.layout.table, err)
+			return fmt.Errorf("reading nftables table inet %s: %w", d.layout.table, err)
 		}
 	}
 	return nil
 }
 
-// lookAround notices others' changes, and mends what they did to our table.
+// checkDrift detects and reverts changes that other programs made to the table.
 func (d *Dataplane) lookAround(now time.Time) {
 	d.mu.Lock()
 	commits, whole := d.guarded.commits, false
@@ -100,14 +103,16 @@ func (d *Dataplane) lookAround(now time.Time) {
 		err = d.compare(commits)
 	}
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
-		d.log.Error("table can't be looked after", "table", d.layout.table, "err", err)
+		d.log.Error("failed to verify or repair the nftables table", "table", d.layout.table, "err", err)
 	}
 }
 
-// lookable says that something is served and known.
+// canCheckDrift reports whether a configuration has been applied and the cached state is valid.
 func (d *Dataplane) lookable() bool { return !d.closed && d.program != nil && !d.stale }
 
-// compare reads our table, which takes long, and mends it if it is not what it was when commits were made.
+// compare reads the whole table and repairs it if it differs from the cached state. The read is
+// slow and runs without the lock, so its result is discarded if the commit count no longer equals
+// commits.
 func (d *Dataplane) compare(commits int) error {
 	r, err := d.layout.readOnce(d.reads)
 	if err != nil {
@@ -116,17 +121,17 @@ func (d *Dataplane) compare(commits int) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.lookable() || d.guarded.commits != commits {
-		return nil // Another time.
+		return nil // The next drift check retries.
 	}
 	d.guarded.read, d.guarded.changed = time.Now(), false
 	if r.current && d.has(r) {
 		return nil
 	}
-	d.log.Warn("somebody changed our table; it is mended", "table", d.layout.table)
+	d.log.Warn("nftables table was modified by another program; repairing it", "table", d.layout.table)
 	return d.restore()
 }
 
-// has says that r is what the kernel is believed to have.
+// matches reports whether r equals the cached kernel state.
 func (d *Dataplane) has(r *running) bool {
 	same := len(r.vips) == countAll(d.vips, func(a *address) bool { return a.have && r.vips[a.at] }, func(a *address) bool { return a.have }) &&
 		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.at] }, func(a *address) bool { return a.haveAssigned }) &&
@@ -154,7 +159,8 @@ func (d *Dataplane) has(r *running) bool {
 	return sockets == len(r.sockets) && spreads == len(r.spreads)
 }
 
-// countAll is how many are found; -1 if not all that should be are.
+// countAll returns the number of values that satisfy found, or -1 if that differs from the number
+// that satisfy expected.
 func countAll[K comparable, V any](all map[K]V, found, should func(V) bool) (n int) {
 	wanted := 0
 	for _, v := range all {
@@ -171,7 +177,7 @@ func countAll[K comparable, V any](all map[K]V, found, should func(V) bool) (n i
 	return n
 }
 
-// is says that the kernel has the route.
+// matches reports whether the kernel's elements for a socket equal route r.
 func (r *route) is(s *runningSocket) bool {
 	if s == nil || s.mark != r.mark || s.port != r.port || s.open != r.open || s.admitted != r.admitted || s.hasPort != r.hasPort ||
 		s.limited != r.limited || s.comment != r.comment || len(s.sources) != len(r.sources) {
@@ -185,7 +191,8 @@ func (r *route) is(s *runningSocket) bool {
 	return true
 }
 
-// mend makes our table again if it is gone; whole: it is to be compared whole.
+// checkGeneration polls the ruleset generation and recreates the table if it was deleted. It
+// reports whether a full comparison of the table is due.
 func (d *Dataplane) mend(now time.Time) (whole bool, err error) {
 	id, err := generation(d.tables)
 	if err != nil {
@@ -198,14 +205,14 @@ func (d *Dataplane) mend(now time.Time) (whole bool, err error) {
 			return false, err
 		}
 		if handle != d.guarded.handle {
-			d.log.Warn("somebody took our table away; it is made again", "table", d.layout.table)
+			d.log.Warn("nftables table was deleted by another program; recreating it", "table", d.layout.table)
 			return false, d.restore()
 		}
 	}
 	return d.guarded.changed && now.Sub(d.guarded.read) >= readEvery, nil
 }
 
-// restore reads what runs and makes it what is wanted.
+// restore reloads the table from the kernel and reapplies the last configuration.
 func (d *Dataplane) restore() error {
 	d.guarded.read, d.guarded.changed, d.guarded.torn = time.Now(), false, true
 	if err := d.reread(); err != nil {

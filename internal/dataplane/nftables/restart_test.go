@@ -11,10 +11,10 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func TestARestartChangesNothing(t *testing.T) {
+func TestRestartLeavesTableUnchanged(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
-	p := programs()["whole"]
+	p := programs()["full"]
 	w.apply(p)
 	s := w.mustDial("10.1.0.2", vip)
 	before := w.run(w.host, "nft", "--stateless", "-a", "list", "table", "inet", "fairlead")
@@ -24,20 +24,20 @@ func TestARestartChangesNothing(t *testing.T) {
 	monitor := w.monitor()
 	o := w.apply(p)
 	if got := monitor(); got != "" {
-		t.Errorf("the first Apply after a restart changes: %s", got)
+		t.Errorf("first Apply after a restart modified the table: %s", got)
 	}
 	if len(o.Refused) > 0 {
-		t.Errorf("refused: %v", o.Refused)
+		t.Errorf("rejected = %v, want none", o.Refused)
 	}
 	if after := w.run(w.host, "nft", "--stateless", "-a", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
-		t.Errorf("the table was\n%s\nand is\n%s", before, after)
+		t.Errorf("table changed; before:\n%s\nafter:\n%s", before, after)
 	}
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestARestartChangesOnlyWhatDiffers(t *testing.T) {
+func TestRestartAppliesOnlyDifferences(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	w.apply(simple(member(11, false)))
@@ -56,19 +56,19 @@ func TestARestartChangesOnlyWhatDiffers(t *testing.T) {
 	w.program = nil
 	w.apply(next)
 	if got := w.spread("", "198.18.0.2:80", 5); got["10.2.0.12"] != 5 {
-		t.Errorf("spread = %v", got)
+		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)
 	}
 	if _, err := w.dial(w.client, "", vip); err == nil {
-		t.Error("what is no longer wanted is served")
+		t.Error("removed frontend still accepts connections")
 	}
-	// The former process's frontend is known by what the kernel remembers of it.
-	w.eventually("its connection is counted", func() bool { return w.dp.Observe().Closing[webID()] == 1 })
+	// The new process identifies the removed frontend by its element comment.
+	w.eventually("the old connection is counted", func() bool { return w.dp.Observe().Closing[webID()] == 1 })
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestConnectionsThatNobodyKnowsOfAreBounded(t *testing.T) {
+func TestOrphanedConnectionsTimeOut(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	p := func(m int) *lb.Program {
@@ -81,11 +81,12 @@ func TestConnectionsThatNobodyKnowsOfAreBounded(t *testing.T) {
 	w.apply(p(12))
 	w.restart()
 	w.apply(p(12))
-	w.eventually("it is cut", func() bool { return s.echo() != nil })
+	w.eventually("the orphaned connection is terminated", func() bool { return s.echo() != nil })
 }
 
-// TestAnAddressThatAFormerProcessGaveUpIsNotFree while connections that it left are open.
-func TestAnAddressThatAFormerProcessGaveUpIsNotFree(t *testing.T) {
+// An address that the previous process removed must be reported as in use until its connections
+// close.
+func TestDrainingAddressStaysInUseAfterRestart(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.apply(simple(member(11, false)))
@@ -102,25 +103,26 @@ func TestAnAddressThatAFormerProcessGaveUpIsNotFree(t *testing.T) {
 		return n
 	}
 	if open() == 0 {
-		t.Error("the address seems free before connections were counted")
+		t.Error("address is reported as unused before the first scan")
 	}
 	if got := w.run(w.host, "nft", "list", "set", "inet", "fairlead", "vips4"); !strings.Contains(got, "198.18.0.1") {
-		t.Errorf("the address leaves the table before connections were counted: %s", got)
+		t.Errorf("address was removed from the table before the first scan: %s", got)
 	}
-	w.eventually("it is counted", func() bool { return open() == 1 })
+	w.eventually("the connection is counted", func() bool { return open() == 1 })
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
 	s.Close()
-	w.eventually("it is free", func() bool { return open() == 0 })
+	w.eventually("the address is reported as unused", func() bool { return open() == 0 })
 }
 
-// monitor collects what nft says that changes, until what it returns is called.
+// monitor runs `nft monitor`. The returned function returns the ruleset changes recorded since
+// then.
 func (w *world) monitor() (stop func() string) {
 	w.t.Helper()
 	m := w.background(w.host, "nft", "monitor")
 	probe := func(n string) {
-		w.eventually("nft monitors", func() bool {
+		w.eventually("nft monitor reports changes", func() bool {
 			w.run(w.host, "nft", "add table ip "+n+"; delete table ip "+n)
 			return strings.Contains(m.String(), n)
 		})
@@ -140,38 +142,39 @@ func (w *world) monitor() (stop func() string) {
 	}
 }
 
-// TestAnotherLayoutIsReplacedWhole as by an upgrade: established connections stay, and marks with them.
-func TestAnotherLayoutIsReplacedWhole(t *testing.T) {
+// An upgrade that changes the layout replaces the table, but must keep established connections and
+// their marks.
+func TestOldLayoutIsReplaced(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	w.apply(simple(member(11, false)))
 	s := w.mustDial("", vip)
-	// A former version: it has the groups, and rules that nobody has now.
+	// Simulate an older version's table, with the same marks and an obsolete chain.
 	listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	listed = layoutVersion.ReplaceAllString(listed, "layout 0123456789abcdef")
-	listed = strings.Replace(listed, "chain probe {", "chain former {\n\t}\n\n\tchain probe {", 1)
+	listed = strings.Replace(listed, "chain probe {", "chain obsolete {\n\t}\n\n\tchain probe {", 1)
 	w.load("delete table inet fairlead\n" + listed)
 	w.restart()
 	w.apply(simple(member(11, false, draining(0)), member(12, false)))
 	after := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
-	if strings.Contains(after, "former") {
-		t.Error("the former layout is still there")
+	if strings.Contains(after, "obsolete") {
+		t.Error("obsolete chain still exists")
 	}
 	if got := w.spread("", vip, 5); got["10.2.0.12"] != 5 {
-		t.Errorf("spread = %v", got)
+		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)
 	}
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
-	w.eventually("its connection is counted by the mark that it has", func() bool { return w.draining(11) == 1 })
+	w.eventually("the old connection is counted under its original mark", func() bool { return w.draining(11) == 1 })
 }
 
-func TestSomebodyElsesTableIsLeftAlone(t *testing.T) {
+func TestForeignTableIsNotModified(t *testing.T) {
 	w := newWorld(t)
 	w.run(w.host, "nft", "add", "table", "inet", "fairlead")
 	w.run(w.host, "nft", "add", "table", "inet", "other")
-	if _, err := w.dp.Recover(w.ctx, nil); err == nil || !strings.Contains(err.Error(), "somebody else") {
-		t.Errorf("recover: %v, want it to say that the table belongs to somebody else", err)
+	if _, err := w.dp.Recover(w.ctx, nil); err == nil || !strings.Contains(err.Error(), "not created by Fairlead") {
+		t.Errorf("Recover() = %v, want an error about a table not created by Fairlead", err)
 	}
 	w.run(w.host, "nft", "delete", "table", "inet", "fairlead")
 	w.apply(simple(member(11, false)))
@@ -179,18 +182,17 @@ func TestSomebodyElsesTableIsLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := w.run(w.host, "nft", "list", "tables"); got != "table inet other\n" {
-		t.Errorf("after purge there are %s", got)
+		t.Errorf("tables after cleanup = %s, want only inet other", got)
 	}
 }
 
-// TestOurTableIsMadeAgain when somebody took it away.
-func TestOurTableIsMadeAgain(t *testing.T) {
+func TestDeletedTableIsRecreated(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	w.apply(simple(member(11, false)))
 	s := w.mustDial("", vip)
 	w.load("flush ruleset")
-	w.eventually("it serves again", func() bool {
+	w.eventually("the frontend accepts connections again", func() bool {
 		s, err := w.dial(w.client, "", vip)
 		if err == nil {
 			s.Close()
@@ -200,15 +202,15 @@ func TestOurTableIsMadeAgain(t *testing.T) {
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
-	w.load("flush ruleset") // and before anybody notices:
+	w.load("flush ruleset") // This time, Apply runs before the drift check notices.
 	w.apply(simple(member(12, false)))
 	if got := w.spread("", vip, 5); got["10.2.0.12"] != 5 {
-		t.Errorf("spread = %v", got)
+		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)
 	}
 }
 
-// TestAChangedTableIsMended at the next Apply that stumbles over what somebody did to it.
-func TestAChangedTableIsMended(t *testing.T) {
+// When an external change makes a transaction fail, Apply must repair the whole table.
+func TestApplyRepairsModifiedTable(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11)
 	w.serve(9090, 11)
@@ -218,16 +220,16 @@ func TestAChangedTableIsMended(t *testing.T) {
 	next := simple(member(11, false))
 	next.Tenants["acme"].Pools["web"].Port = 9090
 	if o := w.apply(next); len(o.Refused) > 0 {
-		t.Errorf("refused: %v", o.Refused)
+		t.Errorf("rejected = %v, want none", o.Refused)
 	}
 	w.mustDial("", vip)
 	if got := w.run(w.host, "nft", "list", "set", "inet", "fairlead", "vips4"); strings.Contains(got, "198.18.0.7") {
-		t.Error("what somebody put into our table is still there")
+		t.Error("externally added element was not removed")
 	}
 }
 
-// TestAQuietChangeIsMended by comparing: nobody stumbles over it.
-func TestAQuietChangeIsMended(t *testing.T) {
+// The periodic comparison must repair external changes that cause no transaction to fail.
+func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	p := both(lb.TCP, byClient, 11, 12)
@@ -241,30 +243,30 @@ func TestAQuietChangeIsMended(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := monitor(); got != "" {
-		t.Errorf("nothing was changed, yet it is mended: %s", got)
+		t.Errorf("drift check modified an intact table: %s", got)
 	}
 	before := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	for _, harm := range []string{
 		"delete element inet fairlead slots4 { 0x1b300001 . 7 }",
 		"delete element inet fairlead sources6_tcp { 2001:db8::1 . 80 . fd01::/64 }",
 		"add element inet fairlead frontends4 { 198.18.0.1 . tcp . 80 : 0x1b300001 }",
-		"delete element inet fairlead admitted6 { 2001:db8::1 . tcp . 80 }",
-		"add element inet fairlead targets { tcp . 99 }",
+		"delete element inet fairlead restricted_frontends6 { 2001:db8::1 . tcp . 80 }",
+		"add element inet fairlead target_ports { tcp . 99 }",
 		"add element inet fairlead ports4 { 198.18.0.9 . tcp . 80 : 1 }",
-		"delete element inet fairlead members4 { 10.2.0.11 }",
+		"delete element inet fairlead targets4 { 10.2.0.11 }",
 	} {
 		w.load(harm)
 		if err := w.dp.Compare(); err != nil {
 			t.Fatal(err)
 		}
 		if after := w.run(w.host, "nft", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
-			t.Errorf("%s: the table is\n%s", harm, slotLists.ReplaceAllString(after, "$1"))
+			t.Errorf("table was not repaired after %s:\n%s", harm, slotLists.ReplaceAllString(after, "$1"))
 		}
 	}
 }
 
-// TestTwoProcessesAgree for as long as one follows the other.
-func TestTwoProcessesAgree(t *testing.T) {
+// During a restart, the old and the new process apply the same changes to the same table.
+func TestTwoProcessesShareTable(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	first, second := simple(member(11, false)), both(lb.TCP, byClient, 12)
@@ -272,7 +274,7 @@ func TestTwoProcessesAgree(t *testing.T) {
 	former := w.dp
 	w.start()
 	if d, err := w.dp.Recover(w.ctx, first); err != nil || d.Missing+d.Foreign > 0 {
-		t.Fatalf("drift %+v, %v", d, err)
+		t.Fatalf("Recover() = %+v, %v, want no drift", d, err)
 	}
 	w.program = nil
 	w.apply(first)
@@ -280,14 +282,14 @@ func TestTwoProcessesAgree(t *testing.T) {
 		changes := lb.Diff(w.program, next)
 		w.apply(next)
 		if o, err := former.Apply(w.ctx, next, changes); err != nil || len(o.Refused) > 0 {
-			t.Fatalf("the former process: %+v, %v", o, err)
+			t.Fatalf("Apply() in the old process = %+v, %v, want success", o, err)
 		}
 		want := "10.2.0.11"
 		if next == second {
 			want = "10.2.0.12"
 		}
 		if got := w.spread("", vip, 5); got[want] != 5 {
-			t.Errorf("spread = %v, want %s", got, want)
+			t.Errorf("connections per target = %v, want all on %s", got, want)
 		}
 	}
 	former.Close(w.ctx)

@@ -24,10 +24,11 @@ const (
 	objectCounter       = 1
 )
 
-// commentPrefix begins the comment of a table of ours; the layout's version follows.
+// commentPrefix starts the comment that identifies a table as Fairlead's. The layout version
+// follows it.
 const commentPrefix = "fairlead data plane, layout "
 
-// comment is what nft keeps and prints beside a table or an element.
+// encodeComment encodes s as user data that nft displays as a comment on a table or element.
 func comment(s string) []byte {
 	return append(append([]byte{0, byte(len(s) + 1)}, s...), 0)
 }
@@ -46,7 +47,7 @@ func commentOf(userdata []byte) string {
 	return ""
 }
 
-// Counters of what is turned away.
+// Names of the counters for rejected packets. They are also used as metric label values.
 const (
 	counterNobody = "nobody"
 	counterDenied = "denied"
@@ -130,7 +131,7 @@ func (l *layout) addSet(b *nl.Batch, s *set) {
 	b.Add(unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, unix.NFPROTO_INET, a)
 }
 
-// chain is a chain with its rules; a base chain if it has a kind.
+// chain describes an nftables chain. It is a base chain if kind is set.
 type chain struct {
 	name     string
 	kind     string
@@ -139,7 +140,7 @@ type chain struct {
 	rules    [][]expr.Any
 }
 
-// rules writes chains and rules to a batch.
+// ruleWriter writes chains and rules to a batch.
 type rules struct {
 	b      *nl.Batch
 	table  string
@@ -168,7 +169,7 @@ func (w *rules) addRule(chain string, exprs []expr.Any) {
 	list := a.Begin(unix.NFTA_RULE_EXPRESSIONS)
 	for _, e := range exprs {
 		b, err := marshal(e)
-		if err != nil { // Only a rule that can't be written at all comes here: the first test finds it.
+		if err != nil { // The rules are static, so this is a programming error.
 			panic(err)
 		}
 		a.Bytes(unix.NFTA_LIST_ELEM|unix.NLA_F_NESTED, b)
@@ -195,10 +196,11 @@ func marshal(e expr.Any) ([]byte, error) {
 	return a, nil
 }
 
-// carried is whether the protocol is one that is carried.
+// isSupportedProtocol matches TCP, UDP and SCTP packets.
 func (w *rules) carried() []expr.Any { return []expr.Any{l4proto(1), w.protocols()} }
 
-// protocols makes an anonymous set of those that are carried; each rule has its own.
+// protocols creates an anonymous set of the supported protocols and returns a lookup in it. Each
+// rule needs its own anonymous set.
 func (w *rules) protocols() *expr.Lookup {
 	const name = "__set%d"
 	id := w.nextID
@@ -231,7 +233,8 @@ func (w *rules) protocols() *expr.Lookup {
 	return &expr.Lookup{SourceRegister: 1, SetName: name, SetID: id}
 }
 
-// Expressions, as nft writes them: it prints only what it could have written.
+// The helpers below build the same expressions as the nft command, so that `nft list` can print the
+// rules.
 
 func join(parts ...[]expr.Any) (out []expr.Any) {
 	for _, p := range parts {
@@ -298,14 +301,14 @@ func markBits(mask, value mark, op expr.CmpOp) []expr.Any {
 	}
 }
 
-// flags compares those of fin, syn, rst and ack that mask has.
+// tcpFlags compares the TCP flags selected by mask with value.
 func flags(mask, value byte, op expr.CmpOp) []expr.Any {
 	return join(isTCP(), []expr.Any{transport(1, 13, 1), masked([]byte{mask}, []byte{0}), &expr.Cmp{Op: op, Register: 1, Data: []byte{value}}})
 }
 
 func lookup(s *set) *expr.Lookup { return &expr.Lookup{SourceRegister: 1, SetName: s.name} }
 
-// frontend loads the key of a frontend, from register 1 on.
+// loadFrontendKey loads the destination address, protocol and port, starting at register 1.
 func (f *family) frontend() []expr.Any {
 	return []expr.Any{network(1, f.daddr, f.addrLen), l4proto(f.registers.proto), transport(f.registers.port, 2, 2)}
 }
@@ -322,8 +325,9 @@ func (f *family) sourceIn(s *set, then expr.Any) []expr.Any {
 	return out
 }
 
-// toMember sends a connection of these protocols to the member of a slot; which one, the client's address says, and its port
-// with byFlow. It does nothing if there is no member.
+// selectTarget returns a rule that hashes the client's address to a slot and sends the packet to
+// that slot's target. If byFlow is true, the hash includes the client's port. The rule does not
+// match if the slot is empty.
 func (f *family) toMember(protocols []expr.Any, byFlow bool) []expr.Any {
 	r, length := f.registers, uint32(f.addrLen)
 	load := []expr.Any{network(r.hashSource, f.saddr, f.addrLen)}

@@ -26,42 +26,42 @@ func simple(members ...lb.Member) *lb.Program {
 		frontend("acme", "web", lb.TCP, vip, "web").done()
 }
 
-func TestConnectionsSpreadOverMembers(t *testing.T) {
+func TestConnectionsAreDistributed(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12, 13)
 	w.apply(simple(member(11, false), member(12, false), member(13, false)))
 	got := w.spread("", vip, 90)
 	for _, m := range []string{"10.2.0.11", "10.2.0.12", "10.2.0.13"} {
 		if got[m] < 12 {
-			t.Errorf("spread = %v, want about 30 each", got)
+			t.Errorf("connections per target = %v, want about 30 each", got)
 		}
 	}
 	w.apply(simple(member(12, false), member(13, false)))
 	if got := w.spread("", vip, 30); got["10.2.0.11"] > 0 {
-		t.Errorf("a member that left gets connections: %v", got)
+		t.Errorf("removed target received connections: %v", got)
 	}
 }
 
-func TestNoMemberOrNoPortIsRefused(t *testing.T) {
+func TestMissingTargetOrPortRejectsClients(t *testing.T) {
 	w := newWorld(t)
 	w.apply(simple())
 	for _, to := range []string{vip, "198.18.0.1:81"} {
 		if _, err := w.dial(w.client, "", to); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("dialing %s: %v, want it refused", to, err)
+			t.Errorf("dialing %s: got %v, want connection refused", to, err)
 		}
 	}
 }
 
-func TestOpenConnectionsStayWithTheirMember(t *testing.T) {
+func TestOpenConnectionsKeepTarget(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 11, 12)
 	w.apply(simple(member(11, false)))
 	s := w.mustDial("", vip)
 	w.apply(simple(member(12, false)))
 	if err := s.echo(); err != nil {
-		t.Errorf("a connection to a member that left: %v", err)
+		t.Errorf("connection to a removed target: %v", err)
 	}
 	if got := w.spread("", vip, 10); got["10.2.0.12"] != 10 {
-		t.Errorf("new connections go to %v", got)
+		t.Errorf("new connections = %v, want all on 10.2.0.12", got)
 	}
 }

@@ -12,15 +12,16 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// What the Program wants and what the kernel has stand side by side in each of these: want is worked out from the
-// Program, have follows what was committed, and where the two differ an element is changed.
+// The types in this file hold both desired and actual state. The want fields are computed from the
+// configuration, and the have fields mirror the kernel. A commit writes the differences.
 
 type groupKey struct {
 	tenant lb.TenantID
 	id     lb.GroupID
 }
 
-// tag names a group in the kernel, where its name would be too long.
+// tag is a short hash that identifies a target group in element comments, where the full name would
+// not fit.
 type tag string
 
 func (k groupKey) tag() tag { return tag(digest(string(k.tenant), string(k.id))) }
@@ -30,7 +31,7 @@ func digest(parts ...string) string {
 	return hex.EncodeToString(h[:8])
 }
 
-// group is a lb.Group, with the addresses in it and the spreads over it.
+// group is a target group, with an index of its addresses and the slot tables built from it.
 type group struct {
 	key       groupKey
 	tag       tag
@@ -39,7 +40,7 @@ type group struct {
 	spreads   map[*spread]struct{}
 }
 
-// spreadKey names a spread: pools that agree in it share one.
+// slotTableKey identifies a slot table. Pools with equal keys share one.
 type spreadKey struct {
 	lb.TableKey
 	keep bool
@@ -47,7 +48,7 @@ type spreadKey struct {
 
 func (k spreadKey) groupKey() groupKey { return groupKey{k.Tenant, k.Group} }
 
-// bits of the mark that say what the key says.
+// bits returns the mark flags for the key's source IP and hash settings.
 func (k spreadKey) bits() (m mark) {
 	if k.keep {
 		m |= markKeep
@@ -58,9 +59,12 @@ func (k spreadKey) bits() (m mark) {
 	return m
 }
 
-// note is how the kernel remembers whose a mark is: tenant, group, all of the key. A process of another version has to write the
-// same, or else finds none of its marks again: connections stay then, but nobody keeps his member. So a field that came later
-// counts where it is set.
+// comment returns the element comment that identifies a slot table after a restart: the tenant, the
+// group's tag and a hash of the key.
+//
+// The result must be stable across versions. Otherwise an upgraded process does not recognize its
+// marks and rebuilds every slot table. A field added to the key must therefore affect the hash only
+// when it is set.
 func (k spreadKey) note() string {
 	text := fmt.Sprintf("%#v", k)
 	const later = "Lenient:false, "
@@ -77,23 +81,25 @@ func noteTag(note string) tag {
 	return ""
 }
 
-// spread is a lb.Table in the kernel: which member each slot has. Its mark is on every connection that went by it.
+// slotTable maps hash slots to target addresses in the kernel. Every connection that it routes
+// carries its mark.
 type spread struct {
 	mark mark
 	note string
 	tag  tag
-	// key and group are not known of a spread that a former process left.
+	// key and group are unset for a slot table inherited from a previous process until a pool uses
+	// it.
 	key   spreadKey
 	group *group
-	// pool is one of its pools: they agree in what matters here.
-	pool *lb.Pool
-	// pools that use it.
+	// pool is any one of pools. They all have the same balancing settings.
+	pool  *lb.Pool
 	pools map[*pool]struct{}
 
 	want, have []netip.Addr
-	// listed: the kernel knows whose the mark is.
+	// listed is true if the kernel's "marks" set contains the mark.
 	listed bool
-	// quiet counts the sweeps in a row that found no connection of it, once no pool uses it.
+	// emptyScans counts consecutive conntrack scans that found no connections after the last pool
+	// stopped using the slot table.
 	quiet int
 }
 
@@ -109,7 +115,8 @@ type poolKey struct {
 
 type pool struct {
 	p *lb.Pool
-	// target is its port in the set of targets; nil: its members don't see clients.
+	// targetPort is the pool's entry in the target_ports set, or nil if the pool does not preserve
+	// source IPs.
 	target    *target
 	spread    *spread
 	frontends map[lb.FrontendID]*frontend
@@ -120,14 +127,14 @@ type frontend struct {
 	pool *pool
 }
 
-// route is how a socket is served.
+// route describes how connections to a socket are forwarded.
 type route struct {
 	id   lb.FrontendID
 	mark mark
 	tag  tag
 	port uint16
-	// open: everybody may connect, the mark is in the map of frontends. admitted: it is in the map of those whose sources are
-	// limited. What the kernel had when this process began may be half of a route, or too much.
+	// inFrontends is true for a route that allows all clients, and inRestrictedFrontends for one with
+	// source ranges. A route read from a modified table can have both flags or neither.
 	open, admitted   bool
 	hasPort, limited bool
 	sources          []sourceKeys
@@ -136,38 +143,40 @@ type route struct {
 	assign           bool
 }
 
-// served says that new connections are sent by it.
+// isActive reports whether the route accepts new connections.
 func (r *route) served() bool { return r.open || r.admitted }
 
-// socket is an address, protocol and port with the route that it has.
+// socket holds the desired and actual route for an address, protocol and port.
 type socket struct {
 	at lb.Socket
-	// owner is its frontend; zero: none.
+	// owner is the socket's frontend, or the zero value if it has none.
 	owner      lb.FrontendID
 	want, have *route
-	// users and assigners are what it counts for at its address.
+	// refs and hostRefs are the references that the socket holds on its address.
 	users, assigners int
 }
 
-// address is one of this host's for our clients (a VIP), or a member's.
+// address is a reference-counted load balancer address (VIP) or target address.
 type address struct {
 	at netip.Addr
-	// users hold it in its set; assigners want it on this host.
+	// The address stays in its nftables set while refs is positive, and on the host while hostRefs is
+	// positive.
 	users, assigners int
 	have             bool
-	// wantAssigned and haveAssigned are its desired and actual membership in family.assigned.
+	// wantAssigned and haveAssigned are the address's desired and actual membership in the assigned4
+	// or assigned6 set.
 	wantAssigned, haveAssigned bool
 }
 
-// target is a port of members that see the client's address.
+// targetPort is a reference-counted element of the target_ports set.
 type target struct {
 	port  uint16
 	users int
 	have  bool
 }
 
-// commentLimit is what nft keeps of a comment. It holds the longest there is: two names of 63. A name that was cut short
-// would be another LoadBalancer's to the process that reads it after a restart.
+// commentLimit is the maximum length of an nft comment. It fits two 63-character names and a slash.
+// A truncated comment would identify the wrong LoadBalancer after a restart.
 const commentLimit = 127
 
 func frontendComment(id lb.FrontendID) string {
@@ -180,7 +189,8 @@ func idOf(comment string, s lb.Socket) lb.FrontendID {
 	return lb.FrontendID{Tenant: lb.TenantID(tenant), LoadBalancer: name, Address: s.Address, Protocol: s.Protocol, Port: s.Port}
 }
 
-// sourcesOf are the ranges of the prefixes of an address's family, none within another.
+// sourcesOf converts prefixes to set intervals for s. It skips prefixes of the other IP family and
+// prefixes contained in another one.
 func sourcesOf(s lb.Socket, prefixes []netip.Prefix) []sourceKeys {
 	own := make([]netip.Prefix, 0, len(prefixes))
 	for _, p := range prefixes {
@@ -221,7 +231,7 @@ func (s *spread) slotsOf(h lb.Health) []netip.Addr {
 	return out
 }
 
-// put adds to c what makes the kernel's form of the spread into the wanted one.
+// appendDiff adds the updates to c that bring the slot table to its desired state.
 func (s *spread) put(c *change, l *layout) {
 	o := owner{spread: s}
 	listed := len(s.pools) > 0 || s.quiet < quietSweeps
@@ -252,7 +262,7 @@ func at(s []netip.Addr, i int) netip.Addr {
 	return netip.Addr{}
 }
 
-// put adds to c what makes the kernel's form of the socket into the wanted one.
+// appendDiff adds the updates to c that bring the socket to its desired state.
 func (s *socket) put(c *change, l *layout) {
 	f, o, key := l.of(s.at.Address), owner{socket: s}, frontendKey(s.at)
 	want, have := s.want, s.have
@@ -311,12 +321,12 @@ func (s *socket) put(c *change, l *layout) {
 	}
 }
 
-// put adds to c what makes the port a target, or not.
+// appendDiff updates c so that the port is in its set only while it has references.
 func (t *target) put(c *change, l *layout) {
 	c.update(l.targets, targetKey(t.port), t.have, t.users > 0)
 }
 
-// put adds to c what makes the address a member of set, or not.
+// appendDiff updates c so that the address is in s only while it has references.
 func (a *address) put(c *change, s *set) {
 	c.update(s, a.at.AsSlice(), a.have, a.users > 0)
 }

@@ -102,9 +102,10 @@ func writePayload(base, offset, length uint32) rawExpr {
 	return rawExpr{name: "payload", attrs: a}
 }
 
-// localTargets holds what a sweep needs to attribute delegated flows to targets.
+// localTargets caches the data that a conntrack scan needs to find the target of a connection that
+// kube-proxy translated.
 type localTargets struct {
-	// addresses are the host's own.
+	// addresses lists the host's addresses, except those that Fairlead added.
 	addresses []netip.Addr
 	// ports maps a removed route, with port 0 in the key, to its target port.
 	ports map[closerKey]uint16

@@ -17,7 +17,7 @@ func udp(h lb.Verdicts, members ...lb.Member) *lb.Program {
 		frontend("acme", "dns", lb.UDP, vip, "dns").health(httpCheck, h).done()
 }
 
-func TestDatagramsOfADeadMemberGoElsewhere(t *testing.T) {
+func TestUDPFlowsLeaveUnavailableTarget(t *testing.T) {
 	eleven, twelve := member(11, false), member(12, false)
 	for name, after := range map[string]*lb.Program{
 		"dead":    udp(lb.Verdicts{eleven.Address: lb.Unhealthy}, eleven, twelve),
@@ -31,21 +31,21 @@ func TestDatagramsOfADeadMemberGoElsewhere(t *testing.T) {
 			c, other := w.dialUDP(vip), w.dialUDP(vip)
 			for _, x := range []string{ask(c), ask(other)} {
 				if x != "10.2.0.11" {
-					t.Fatalf("%q answers", x)
+					t.Fatalf("got a reply from %q, want 10.2.0.11", x)
 				}
 			}
 			began := time.Now()
 			w.apply(after)
-			w.eventually("another member answers", func() bool { return ask(c) == "10.2.0.12" })
+			w.eventually("another target replies", func() bool { return ask(c) == "10.2.0.12" })
 			if took := time.Since(began); name == "drained" && took < 900*time.Millisecond {
-				t.Errorf("after %v, want the flow to stay for 1 s", took)
+				t.Errorf("flow moved after %v, want it to stay for 1s", took)
 			}
 		})
 	}
 }
 
-// TestAConnectToADeadMemberIsSentAgainElsewhere at the client's own retransmission.
-func TestAConnectToADeadMemberIsSentAgainElsewhere(t *testing.T) {
+// Once a target is unhealthy, the client's retransmitted SYN must go to another target.
+func TestRetransmittedSYNAvoidsUnhealthyTarget(t *testing.T) {
 	w := newWorld(t)
 	w.serve(8080, 12)
 	p := func(h lb.Verdicts, members ...lb.Member) *lb.Program {
@@ -53,17 +53,17 @@ func TestAConnectToADeadMemberIsSentAgainElsewhere(t *testing.T) {
 			pool("acme", "web", "nodes", 8080, func(p *lb.Pool) { p.Check = httpCheck }).
 			frontend("acme", "web", lb.TCP, vip, "web").health(httpCheck, h).done()
 	}
-	dead := member(200, false) // nobody has that address
+	dead := member(200, false) // No host has this address.
 	w.apply(p(nil, dead))
 	done := make(chan error, 1)
 	go func() {
 		s, err := w.dial(w.client, "", vip)
 		if err == nil && s.member != "10.2.0.12" {
-			t.Errorf("%s answers", s.member)
+			t.Errorf("connected to %s, want 10.2.0.12", s.member)
 		}
 		done <- err
 	}()
-	w.eventually("it is on its way", func() bool {
+	w.eventually("the SYN has a conntrack entry", func() bool {
 		return len(w.run(w.host, "conntrack", "-L", "-p", "tcp", "--dport", "80")) > 100
 	})
 	w.apply(p(lb.Verdicts{dead.Address: lb.Unhealthy}, dead, member(12, false)))

@@ -7,13 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// typeMask takes the flags off a type.
+// typeMask removes the flag bits from an attribute type.
 const typeMask = ^uint16(unix.NLA_F_NESTED | unix.NLA_F_NET_BYTEORDER)
 
-// MaxList is how long a nested attribute may become: its length has 16 bits.
+// MaxList is a safe size limit in bytes for a nested attribute, whose length field has 16 bits.
 const MaxList = 60_000
 
-// Attrs are encoded attributes.
+// Attrs is a sequence of encoded netlink attributes.
 type Attrs []byte
 
 func align(n int) int { return (n + 3) &^ 3 }
@@ -23,42 +23,43 @@ func (a *Attrs) header(t uint16, n int) {
 	*a = binary.NativeEndian.AppendUint16(*a, t)
 }
 
-// Bytes adds an attribute.
+// Bytes appends an attribute of type t with value b.
 func (a *Attrs) Bytes(t uint16, b []byte) {
 	a.header(t, len(b))
 	*a = append(*a, b...)
 	*a = append(*a, make([]byte, align(len(b))-len(b))...)
 }
 
-// String adds a string that ends with a zero.
+// String appends a NUL-terminated string attribute.
 func (a *Attrs) String(t uint16, s string) {
 	a.header(t, len(s)+1)
 	*a = append(*a, s...)
 	*a = append(*a, make([]byte, align(len(s)+1)-len(s))...)
 }
 
-// U8 adds one byte.
+// U8 appends a one-byte attribute.
 func (a *Attrs) U8(t uint16, v uint8) { a.Bytes(t, []byte{v}) }
 
-// U32 adds a number in network order, as nfnetlink has them.
+// U32 appends a 32-bit attribute in network byte order, as nfnetlink requires.
 func (a *Attrs) U32(t uint16, v uint32) {
 	a.header(t, 4)
 	*a = binary.BigEndian.AppendUint32(*a, v)
 }
 
-// Begin starts a nested attribute, which End of what it returned ends.
+// Begin starts a nested attribute and returns the offset to pass to End.
 func (a *Attrs) Begin(t uint16) int {
 	at := len(*a)
 	a.header(t|unix.NLA_F_NESTED, 0)
 	return at
 }
 
-// End ends the nested attribute that began at.
+// End completes the nested attribute that starts at the given offset.
 func (a *Attrs) End(at int) {
 	binary.NativeEndian.PutUint16((*a)[at:], uint16(len(*a)-at))
 }
 
-// All yields the attributes, by type without flags. It ends at what is malformed.
+// All yields the type, without flags, and the value of each attribute. It stops at the first
+// malformed attribute.
 func (a Attrs) All() iter.Seq2[uint16, []byte] {
 	return func(yield func(uint16, []byte) bool) {
 		for len(a) >= 4 {

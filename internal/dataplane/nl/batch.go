@@ -13,21 +13,21 @@ const (
 	Tables    = unix.NFNL_SUBSYS_NFTABLES
 )
 
-// Head is the header of nfnetlink's messages.
+// Header returns an nfnetlink message header (struct nfgenmsg).
 func Head(family uint8, resource uint16) []byte {
 	return binary.BigEndian.AppendUint16([]byte{family, unix.NFNETLINK_V0}, resource)
 }
 
-// HeadLen is its length.
+// HeaderLen is the length of an nfnetlink message header in bytes.
 const HeadLen = 4
 
-// Batch is a list of messages that take effect together or not at all.
+// Batch is a list of nf_tables messages that the kernel applies atomically.
 type Batch struct {
 	buf    []byte
 	starts []int
 }
 
-// Add appends a message of kind (unix.NFT_MSG_…) and returns its number.
+// Add appends a message of the given kind (unix.NFT_MSG_*) and returns its index.
 func (b *Batch) Add(kind, flags uint16, family uint8, attrs Attrs) int {
 	if len(b.buf) == 0 {
 		b.message(unix.NFNL_MSG_BATCH_BEGIN, 0, Head(unix.AF_UNSPEC, Tables), nil)
@@ -44,17 +44,18 @@ func (b *Batch) message(kind, flags uint16, head, attrs []byte) {
 	binary.NativeEndian.PutUint32(b.buf[at:], uint32(len(b.buf)-at))
 }
 
-// Bytes is what it holds so far.
+// Bytes returns the encoded messages.
 func (b *Batch) Bytes() []byte { return b.buf }
 
-// Refusal is why the kernel took nothing of a Batch.
+// BatchError describes why the kernel rejected a Batch.
 type Refusal struct {
-	// Message is the number of the message refused, -1 if it was the whole.
+	// Message is the index of the rejected message, or -1 if the error applies to the whole batch.
 	Message int
-	// Offset of the attribute in question from where the message's attributes begin, -1 if the kernel didn't say.
+	// Offset is the byte offset of the rejected attribute within the message's attributes, or -1 if
+	// unknown.
 	Offset int
 	Errno  unix.Errno
-	// Text is what the kernel said besides, if anything.
+	// Text is the kernel's extended error message, if any.
 	Text string
 }
 
@@ -65,18 +66,19 @@ func (r *Refusal) Error() string {
 	return r.Errno.Error()
 }
 
-// Unwrap is the errno.
+// Unwrap returns the errno.
 func (r *Refusal) Unwrap() error { return r.Errno }
 
-// Commit has the kernel take the batch. It returns when what it says is in effect. If the kernel refused it, the
-// error is the *Refusal of the first message that it refused, and nothing has changed.
+// Commit sends the batch and waits until the kernel has applied it. If the kernel rejects the
+// batch, nothing changes and Commit returns a *BatchError for the first rejected message.
 func (c *Conn) Commit(b *Batch) error {
 	if len(b.buf) == 0 {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// The kernel always answers to the last message, after all that it has to say of the others.
+	// Request an acknowledgment for the last message. It arrives after any errors for earlier
+	// messages.
 	last := b.starts[len(b.starts)-1]
 	binary.NativeEndian.PutUint16(b.buf[last+6:], binary.NativeEndian.Uint16(b.buf[last+6:])|unix.NLM_F_ACK)
 	b.message(unix.NFNL_MSG_BATCH_END, 0, Head(unix.AF_UNSPEC, Tables), nil)
@@ -87,7 +89,7 @@ func (c *Conn) Commit(b *Batch) error {
 	c.seq += uint32(len(b.starts))
 	answer := first + uint32(len(b.starts)-2)
 	if err := c.send(b.buf); err != nil {
-		return fmt.Errorf("sending a batch of %d bytes: %w", len(b.buf), err)
+		return fmt.Errorf("sending a netlink batch of %d bytes: %w", len(b.buf), err)
 	}
 	var refusal *Refusal
 	err := c.receive(func(m message) (bool, error) {
@@ -104,7 +106,8 @@ func (c *Conn) Commit(b *Batch) error {
 				refusal = refusalOf(at-1, errno, m)
 			}
 		}
-		// An error of the beginning is one of the whole: if the kernel could not so much as start, it says no more.
+		// An error for BATCH_BEGIN applies to the whole batch, and the kernel may send no further
+		// replies.
 		return m.seq == answer || at == 0 && refusal.Message < 0 && !c.more(), nil
 	})
 	if err != nil {
@@ -116,7 +119,8 @@ func (c *Conn) Commit(b *Batch) error {
 	return nil
 }
 
-// more says that another answer is waiting. The kernel answers a batch before the call that sent it returns.
+// hasPending reports whether another reply is queued. It need not wait, because the kernel queues
+// all replies to a batch before sendto returns.
 func (c *Conn) more() bool {
 	n, _, err := unix.Recvfrom(c.fd, nil, unix.MSG_PEEK|unix.MSG_DONTWAIT|unix.MSG_TRUNC)
 	return err == nil && n > 0

@@ -44,7 +44,7 @@ func tables(t *testing.T, c *nl.Conn) (n int) {
 	return n
 }
 
-// TestARefusalNamesTheMessage and nothing of its batch is done; the connection stays usable.
+// A rejected batch must have no effect and must leave the connection usable.
 func TestARefusalNamesTheMessage(t *testing.T) {
 	c := dial(t)
 	b := &nl.Batch{}
@@ -54,13 +54,13 @@ func TestARefusalNamesTheMessage(t *testing.T) {
 	err := c.Commit(b)
 	var r *nl.Refusal
 	if !errors.As(err, &r) || r.Message != bad || !errors.Is(err, unix.ENOENT) {
-		t.Fatalf("%v (%+v), want message %d refused as not there", err, r, bad)
+		t.Fatalf("Commit() = %v (%+v), want ENOENT for message %d", err, r, bad)
 	}
 	if r.Offset != 0 {
-		t.Errorf("offset %d, want that of the name, 0", r.Offset)
+		t.Errorf("Offset = %d, want 0 (the name attribute)", r.Offset)
 	}
 	if n := tables(t, c); n != 0 {
-		t.Errorf("%d tables after a batch that was refused", n)
+		t.Errorf("got %d tables after a rejected batch, want 0", n)
 	}
 	b = &nl.Batch{}
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, named("one"))
@@ -68,7 +68,7 @@ func TestARefusalNamesTheMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := tables(t, c); n != 1 {
-		t.Errorf("%d tables, want 1", n)
+		t.Errorf("got %d tables, want 1", n)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestAClosedConnectionSaysSo(t *testing.T) {
 	b := &nl.Batch{}
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, named("one"))
 	if err := c.Commit(b); !errors.Is(err, unix.EBADF) {
-		t.Errorf("%v, want a bad file", err)
+		t.Errorf("Commit() = %v, want EBADF", err)
 	}
 }
 
@@ -105,9 +105,9 @@ func TestAttributesReadAsWritten(t *testing.T) {
 		}
 	}
 	if seen[1] != "name\x00" || seen[3] != "\x09" || seen[4] != "\x01\x02\x03\x04" {
-		t.Errorf("read %v", seen)
+		t.Errorf("decoded attributes differ from the encoded ones: %v", seen)
 	}
-	for n := range a { // what is cut short ends early, and does not fail
+	for n := range a { // Truncated input must not cause a panic.
 		for range a[:n].All() {
 		}
 	}

@@ -12,11 +12,11 @@ import (
 
 const (
 	headerLen = unix.NLMSG_HDRLEN
-	// patience bounds the wait for one answer of the kernel, which answers at once.
+	// receiveTimeout limits the wait for a reply. The kernel normally replies immediately.
 	patience = 30 * time.Second
 )
 
-// Conn is a netlink socket. It may be used by several goroutines, one after the other.
+// Conn is a netlink socket. It is safe for concurrent use and runs one request at a time.
 type Conn struct {
 	mu  sync.Mutex
 	fd  int
@@ -36,7 +36,7 @@ func Dial(family int) (*Conn, error) {
 	}
 	if err := c.prepare(family); err != nil {
 		unix.Close(fd)
-		return nil, fmt.Errorf("preparing a netlink socket: %w", err)
+		return nil, fmt.Errorf("configuring a netlink socket: %w", err)
 	}
 	return c, nil
 }
@@ -57,9 +57,10 @@ func (c *Conn) prepare(family int) error {
 	if family != unix.NETLINK_NETFILTER {
 		return nil
 	}
-	// A batch is one message to the socket, however long; answers to it wait in the other buffer.
+	// A batch is sent as a single datagram, so it must fit in the send buffer. All its replies must
+	// fit in the receive buffer.
 	if err := unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 256<<20); err != nil {
-		return fmt.Errorf("making room for large batches (this needs CAP_NET_ADMIN): %w", err)
+		return fmt.Errorf("increasing the send buffer size (requires CAP_NET_ADMIN): %w", err)
 	}
 	return unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 16<<20)
 }
@@ -76,7 +77,7 @@ func (c *Conn) Close() error {
 	return unix.Close(fd)
 }
 
-// message is one message of the kernel: its head, and what follows it.
+// message is a netlink message received from the kernel.
 type message struct {
 	kind, flags uint16
 	seq         uint32
@@ -95,7 +96,7 @@ func (c *Conn) send(b []byte) error {
 	}
 }
 
-// receive reads messages until each says that it was the last.
+// receive passes messages to the callback until it returns true or an error.
 func (c *Conn) receive(each func(message) (last bool, err error)) error {
 	for {
 		n, _, err := unix.Recvfrom(c.fd, c.in, unix.MSG_TRUNC)
@@ -103,15 +104,15 @@ func (c *Conn) receive(each func(message) (last bool, err error)) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("waiting for the kernel's answer: %w", err)
+			return fmt.Errorf("receiving a netlink reply: %w", err)
 		}
 		if n > len(c.in) {
-			return fmt.Errorf("the kernel's answer has %d bytes, more than %d", n, len(c.in))
+			return fmt.Errorf("netlink reply of %d bytes exceeds the buffer size of %d", n, len(c.in))
 		}
 		for b := c.in[:n]; len(b) >= headerLen; {
 			size := int(binary.NativeEndian.Uint32(b))
 			if size < headerLen || size > len(b) {
-				return errors.New("the kernel's answer is malformed")
+				return errors.New("malformed netlink reply")
 			}
 			last, err := each(message{
 				kind: binary.NativeEndian.Uint16(b[4:]), flags: binary.NativeEndian.Uint16(b[6:]),
@@ -141,10 +142,10 @@ func (c *Conn) request(kind, flags uint16, head, attrs []byte) (seq uint32, err 
 	return c.seq, c.send(b)
 }
 
-// errnoOf reads an NLMSG_ERROR's body, whose first number is 0 for an acknowledgement.
+// errnoOf returns the error in an NLMSG_ERROR body, or nil if the message is an acknowledgment.
 func errnoOf(body []byte) error {
 	if len(body) < 4 {
-		return errors.New("the kernel's answer is malformed")
+		return errors.New("malformed netlink reply")
 	}
 	if n := int32(binary.NativeEndian.Uint32(body)); n != 0 {
 		return unix.Errno(-n)
@@ -152,7 +153,8 @@ func errnoOf(body []byte) error {
 	return nil
 }
 
-// Do makes one request (head is its family's header) and waits until it is done.
+// Do sends a request and waits for its acknowledgment. head is the header specific to the netlink
+// family.
 func (c *Conn) Do(kind, flags uint16, head []byte, attrs Attrs) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,7 +170,7 @@ func (c *Conn) Do(kind, flags uint16, head []byte, attrs Attrs) error {
 	})
 }
 
-// Get asks for one thing and calls each with it.
+// Get requests a single object and passes the reply to the callback.
 func (c *Conn) Get(kind uint16, head []byte, attrs Attrs, headLen int, each func(head []byte, attrs Attrs)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,15 +185,16 @@ func (c *Conn) Get(kind uint16, head []byte, attrs Attrs, headLen int, each func
 		case m.kind == unix.NLMSG_ERROR:
 			return true, errnoOf(m.body)
 		case len(m.body) < headLen:
-			return true, errors.New("the kernel's answer is malformed")
+			return true, errors.New("malformed netlink reply")
 		}
 		each(m.body[:headLen], Attrs(m.body[headLen:]))
 		return true, nil
 	})
 }
 
-// Dump asks for a list and calls each with every entry: its head, of headLen bytes, and its attributes, which are
-// valid until each returns. What each returns as an error is returned once the dump has ended. With ErrInterrupted entries may be missing.
+// Dump requests a list and passes each entry's header (headLen bytes) and attributes to the
+// callback. Both are valid only during the call. If the callback fails, Dump discards the remaining
+// entries and returns that error. If the error is ErrInterrupted, entries may be missing.
 func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each func(head []byte, attrs Attrs) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,7 +213,7 @@ func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each fun
 		case m.kind == unix.NLMSG_DONE:
 			return true, nil
 		case len(m.body) < headLen:
-			failed = errors.New("the kernel's answer is malformed")
+			failed = errors.New("malformed netlink reply")
 		case failed == nil:
 			failed = each(m.body[:headLen], Attrs(m.body[headLen:]))
 		}
@@ -223,5 +226,5 @@ func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each fun
 	return errors.Join(err, failed)
 }
 
-// ErrInterrupted says that what was dumped changed meanwhile; ask again.
-var ErrInterrupted = errors.New("the list changed while it was read")
+// ErrInterrupted means that the data changed during a dump. The caller should retry.
+var ErrInterrupted = errors.New("netlink dump was interrupted by a concurrent change")

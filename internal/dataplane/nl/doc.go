@@ -1,11 +1,6 @@
-// Package nl speaks netlink as far as data planes need it: one
-// connection that stays open, requests and dumps, and nfnetlink batches, which
-// the kernel takes as a whole or not at all.
+// Package nl is a minimal netlink client for the data planes. It supports requests, dumps and
+// atomic nfnetlink batches over a long-lived socket.
 //
-//	Attrs ─▶ Batch ─▶ Conn.Commit ─▶ kernel
-//	                      └─▶ *Refusal: which message, which attribute of it
-//
-// It is written here, not taken from a library, for what those that exist do
-// not hand out: the place in a batch of what was refused, and attributes as they
-// came, which cost nothing to keep and send back.
+// Unlike existing libraries, it reports which message and attribute of a batch the kernel rejected.
+// It also exposes raw attributes, which callers can send back without encoding them again.
 package nl

@@ -10,7 +10,7 @@ import (
 func choiceFlows() []flow {
 	return []flow{
 		{
-			name: "Spread", says: "New connections spread over the members by their weights", members: 3,
+			name: "Weights", says: "New connections are distributed across targets by weight", members: 3,
 			needs: func() []service { return []service{web(weighing(m(1), 1), weighing(m(2), 3), weighing(m(3), 0))} },
 			run: func(w *world, p *proxy) {
 				p.apply(web(m(1), m(2), m(3)))
@@ -22,7 +22,7 @@ func choiceFlows() []flow {
 			},
 		},
 		{
-			name: "Zone", says: "Members of the proxy's own zone first, while one of them may", members: 3,
+			name: "Zone", says: "Targets in the proxy's zone are preferred while one is available", members: 3,
 			needs: func() []service { return []service{zoned("a", m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				p.apply(zoned("a", m(1), m(2), m(3)))
@@ -36,30 +36,30 @@ func choiceFlows() []flow {
 			},
 		},
 		{
-			name: "Affinity", says: "A client's address keeps its member, whatever happens to other members", members: 4,
+			name: "Affinity", says: "Client IP affinity survives changes to other targets", members: 4,
 			needs: func() []service { return []service{sticky(m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				p.apply(sticky(m(1), m(2), m(3)))
 				first := membersOf(w, vip(1, 80), 150)
-				kept(w, "at rest", first, membersOf(w, vip(1, 80), 150), "")
+				kept(w, "no change", first, membersOf(w, vip(1, 80), 150), "")
 				for range 3 {
 					p.apply(sticky(m(1), m(2)))
-					kept(w, "m3 gone", first, membersOf(w, vip(1, 80), 150), "m3")
+					kept(w, "m3 removed", first, membersOf(w, vip(1, 80), 150), "m3")
 					p.apply(sticky(m(1), m(2), m(3)))
-					kept(w, "m3 back", first, membersOf(w, vip(1, 80), 150), "")
+					kept(w, "m3 restored", first, membersOf(w, vip(1, 80), 150), "")
 				}
 				p.apply(sticky(m(1), m(2), draining(m(3))))
-				kept(w, "m3 drains", first, membersOf(w, vip(1, 80), 150), "m3")
+				kept(w, "m3 draining", first, membersOf(w, vip(1, 80), 150), "m3")
 				p.apply(sticky(m(1), m(2), m(3), m(4)))
 				for i, who := range membersOf(w, vip(1, 80), 150) {
 					if who != first[i] && who != "m4" {
-						w.Errorf("client %d went from %s to %s when m4 came", i, first[i], who)
+						w.Errorf("client %d moved from %s to %s when m4 was added", i, first[i], who)
 					}
 				}
 			},
 		},
 		{
-			name: "SecondProxy", says: "Another proxy sends the same client, and the same flow, to the same member", members: 3,
+			name: "SecondProxy", says: "All proxies choose the same target for a given client or flow", members: 3,
 			needs: func() []service { return []service{sticky(m(1), m(2), m(3))} },
 			run: func(w *world, p *proxy) {
 				other := w.start(w.host())
@@ -92,7 +92,7 @@ func sticky(members ...lb.Member) service {
 	return s
 }
 
-// shares asserts how 600 connections spread, give or take a third.
+// expectShares opens 600 connections and checks each target's share, with a tolerance of one third.
 func shares(w *world, to netip.AddrPort, want map[string]float64) {
 	w.Helper()
 	const n = 600
@@ -103,11 +103,12 @@ func shares(w *world, to netip.AddrPort, want map[string]float64) {
 		}
 	}
 	if len(got) != len(want) {
-		w.Errorf("spread %v, want %v", got, want)
+		w.Errorf("connections per target = %v, want shares %v", got, want)
 	}
 }
 
-// membersOf connects from n client addresses, each from a port of its own, and returns who answers each.
+// targetsByClient connects from n fixed client addresses and ports, and returns the target that
+// each one reached.
 func membersOf(w *world, to netip.AddrPort, n int) []string {
 	w.Helper()
 	out := make([]string, n)
@@ -124,7 +125,8 @@ func membersOf(w *world, to netip.AddrPort, n int) []string {
 	return out
 }
 
-// kept asserts that all clients are where they were, but those of the one that is gone, which are elsewhere.
+// expectAffinity checks that the clients of the removed target have moved and all other clients
+// have not.
 func kept(w *world, when string, was, is []string, gone string) {
 	w.Helper()
 	moved := 0
@@ -134,6 +136,6 @@ func kept(w *world, when string, was, is []string, gone string) {
 		}
 	}
 	if moved > 0 {
-		w.Errorf("%s: %d of %d clients are not at the member where they should be", when, moved, len(was))
+		w.Errorf("%s: %d of %d clients reached the wrong target", when, moved, len(was))
 	}
 }

@@ -10,32 +10,34 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// flow is something that a user would notice.
+// scenario tests one user-visible behavior of a data plane.
 type flow struct {
-	// name is the subtest's.
+	// name is the name of the subtest.
 	name string
-	// says what the user can count on, as the page prints it.
+	// description is the text in the generated feature table.
 	says string
-	// members run, from number 1.
+	// targets is the number of targets to start. They are numbered from 1.
 	members int
-	// needs makes services that ask for all that the flow wants: Check is asked about them.
+	// requires returns services that use every feature the scenario needs. They are passed to Check.
 	needs func() []service
-	// run has a process that serves nothing yet.
+	// run executes the scenario on a data plane that starts with an empty configuration.
 	run func(w *world, p *proxy)
-	// without asserts what holds for a data plane whose Factory says that it can't do this; nil: no data plane may say so.
+	// fallback replaces run if Factory.Limits lists the scenario. If it is nil, the scenario must not
+	// be listed.
 	without func(w *world, p *proxy)
 }
 
-// flows are all of them, in the page's order.
+// scenarios returns all scenarios in the order of the feature table.
 func flows() []flow {
 	return slices.Concat(servingFlows(), streamFlows(), udpFlows(), sctpFlows(), choiceFlows(), drainFlows(), healthFlows(), churnFlows(), restartFlows(), tenantFlows(), modelFlows())
 }
 
-// Run runs all flows on all data planes and compares the page with what passed. Tests call it from a package whose TestMain calls Main.
+// Run runs every scenario on every data plane and verifies that page matches the results. The
+// package's TestMain must call Main.
 func Run(t *testing.T, factories []Factory, page Page) {
 	all := flows()
 	results := map[string]map[string]result{}
-	// Each flow has its own network, so the data planes can run concurrently.
+	// Each scenario has its own network, so the data planes can run concurrently.
 	var running sync.WaitGroup
 	for _, f := range factories {
 		byFlow := map[string]result{}
@@ -55,23 +57,23 @@ func Run(t *testing.T, factories []Factory, page Page) {
 	}
 	for _, f := range factories {
 		if len(results[f.Name]) < len(all) {
-			return // Not all flows were asked for.
+			return // The -run flag selected only some scenarios.
 		}
 	}
 	page.check(t, factories, all, results)
 }
 
-// checkLimits fails the test if the Factory claims a limit that is none.
+// checkLimits fails the test if f.Limits has an invalid entry.
 func checkLimits(t *testing.T, f Factory, all []flow) {
 	for name, reason := range f.Limits {
 		i := slices.IndexFunc(all, func(fl flow) bool { return fl.name == name })
 		if i < 0 || all[i].without == nil || reason == "" {
-			t.Errorf("%s says that it can't do %q: there is no such flow, every data plane must do it, or the reason is missing", f.Name, name)
+			t.Errorf("data plane %s has an invalid limit %q: the scenario is unknown or mandatory, or the reason is empty", f.Name, name)
 		}
 	}
 }
 
-// result says why a data plane doesn't do a flow; empty: it does.
+// result holds the reason why a scenario is unsupported. The reason is empty if it is supported.
 type result struct{ reason string }
 
 func (fl flow) on(t *testing.T, f Factory) result {
@@ -88,23 +90,24 @@ func (fl flow) on(t *testing.T, f Factory) result {
 	return result{}
 }
 
-// refused asserts that what Check names is said well and costs nobody else anything, and returns the reason.
+// verifyUnsupported checks that the problems from Check are complete and that other load balancers
+// still work. It returns the problems' messages.
 func (fl flow) refused(w *world, p *proxy, problems []lb.Problem) string {
 	w.Helper()
 	needs := fl.needs()
 	var reasons []string
 	for _, problem := range problems {
 		if problem.Field == "" || problem.Reason == "" || problem.Message == "" {
-			w.Errorf("a problem without field, reason or message: %+v", problem)
+			w.Errorf("problem lacks a field, reason or message: %+v", problem)
 		}
 		if !slices.ContainsFunc(needs, func(s service) bool { return s.concerns(problem) }) {
-			w.Errorf("a problem of nothing in the Program: %+v", problem)
+			w.Errorf("problem refers to an object that is not in the configuration: %+v", problem)
 		}
 		if !slices.Contains(reasons, problem.Message) {
 			reasons = append(reasons, problem.Message)
 		}
 	}
-	neighbour := service{tenant: "neighbour", name: "neighbour", at: vip(8, 8000), port: echoPort, members: []lb.Member{m(1)}}
+	neighbour := service{tenant: "neighbor", name: "neighbor", at: vip(8, 8000), port: echoPort, members: []lb.Member{m(1)}}
 	sibling := neighbour
 	sibling.tenant, sibling.name, sibling.at = shop, "sibling", vip(8, 8001)
 	served := []service{neighbour, sibling}
@@ -117,9 +120,9 @@ func (fl flow) refused(w *world, p *proxy, problems []lb.Problem) string {
 		}
 	}
 	late := p.applyProgram(program(served...)).Outcome.Refused
-	for _, problem := range late { // What is served without something may need it.
+	for _, problem := range late { // Apply may reject only objects for which Check reported a problem.
 		if !slices.ContainsFunc(problems, func(p lb.Problem) bool { return p.Object == problem.Object }) {
-			w.Errorf("refused: %v", problem)
+			w.Errorf("unexpected rejection: %v", problem)
 		}
 	}
 	for _, s := range served {
@@ -138,7 +141,7 @@ func (fl flow) refused(w *world, p *proxy, problems []lb.Problem) string {
 	return strings.Join(reasons, "; ")
 }
 
-// String is what a log shows.
+// String formats the result for logs.
 func (r result) String() string {
 	if r.reason == "" {
 		return "yes"

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Conntrack's attributes and states.
+// Netlink attributes, message types and TCP states of conntrack.
 const (
 	ctaTupleOrig  = 1
 	ctaTupleReply = 2
@@ -31,7 +31,7 @@ const (
 	tcpTimeWait    = 7
 )
 
-// flow is a connection that conntrack knows: from a client to one of our addresses, answered by a member.
+// flow is a conntrack entry for a connection from a client to a load balancer address.
 type flow struct {
 	family   byte
 	protocol byte
@@ -40,11 +40,13 @@ type flow struct {
 	client   netip.AddrPort
 	vip      netip.AddrPort
 	member   netip.AddrPort
-	// target is the destination that Fairlead chose. It equals member unless the flow is delegated.
+	// target is the destination that Fairlead chose. It equals replySource unless kube-proxy
+	// forwarded the connection to a Pod.
 	target netip.AddrPort
-	// back is where the member sends to: the client, or this host in its place.
+	// replyDestination is the client's address, or this host's address if the connection is
+	// masqueraded.
 	back netip.AddrPort
-	// original is its first tuple as it came.
+	// original and zone are the raw netlink attributes that identify the entry.
 	original, zone []byte
 }
 
@@ -52,10 +54,11 @@ func (f *flow) socket() lb.Socket {
 	return lb.Socket{Address: f.vip.Addr(), Protocol: protocolOf(f.protocol), Port: f.vip.Port()}
 }
 
-// over says that it has ended, but for the time that conntrack remembers it.
+// isClosed reports whether f is a closed TCP connection whose conntrack entry has not expired yet.
 func (f *flow) over() bool { return f.protocol == unix.IPPROTO_TCP && f.state >= tcpTimeWait }
 
-// dumpFlows calls each with every connection that has this mark where mask has bits. What it gets is valid until it returns.
+// dumpFlows calls each for every conntrack entry whose mark, masked with mask, equals m. The flow
+// is valid only during the call.
 func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
 	var a nl.Attrs
 	a.U32(ctaMark, uint32(m))
@@ -126,7 +129,7 @@ func (f *flow) key() (a nl.Attrs) {
 	return a
 }
 
-// delete makes conntrack forget the flow. It is no error if it has.
+// delete removes the flow's conntrack entry. It returns nil if the entry does not exist.
 func (f *flow) delete(c *nl.Conn) error {
 	err := c.Do(nl.Conntrack<<8|ctDelete, 0, nl.Head(f.family, 0), f.key())
 	if errors.Is(err, unix.ENOENT) {
@@ -135,7 +138,7 @@ func (f *flow) delete(c *nl.Conn) error {
 	return err
 }
 
-// setCut marks the flow as ended.
+// terminate sets markTerminated on the conntrack entry, which makes the rules reset the connection.
 func (f *flow) setCut(c *nl.Conn) error {
 	a := f.key()
 	a.U32(ctaMark, uint32(markCut))
@@ -147,7 +150,7 @@ func (f *flow) setCut(c *nl.Conn) error {
 	return err
 }
 
-// keep is a copy that outlives the dump.
+// clone returns a copy of f that stays valid after the dumpFlows callback returns.
 func (f *flow) keep() flow {
 	out := *f
 	out.original = append([]byte(nil), f.original...)

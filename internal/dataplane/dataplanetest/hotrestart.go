@@ -8,15 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A planned restart, as internal/proxy does it, but that the files go from one process to the other by pidfd_getfd.
+// This file performs a hot restart in the same steps as the proxy, except that it transfers file
+// descriptors with pidfd_getfd.
 
-// Parts are what one process hands to another. FDs count in the process Of.
+// Files lists the files passed on in a hot restart. The descriptor numbers are valid in process
+// PID.
 type Parts struct {
 	Of    int
 	Parts []dataplane.Part
 }
 
-var errOutlives = errors.New("the data plane has nothing to hand over")
+var errOutlives = errors.New("the data plane does not support hot restart")
 
 func (h *Host) heritable() (dataplane.Heritable, error) {
 	if dp, ok := h.dp.(dataplane.Heritable); ok {
@@ -25,7 +27,7 @@ func (h *Host) heritable() (dataplane.Heritable, error) {
 	return nil, errOutlives
 }
 
-// with calls do with the data plane, between two Applies.
+// withHotRestarter calls do while holding the lock that serializes Apply calls.
 func (h *Host) with(do func(dataplane.Heritable)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -36,37 +38,37 @@ func (h *Host) with(do func(dataplane.Heritable)) error {
 	return err
 }
 
-// Heritable says whether the data plane hands its sockets over.
-func (h *Host) Heritable(_ Nothing, out *bool) error {
+// SupportsHotRestart reports whether the data plane can pass its sockets to a new process.
+func (h *Host) SupportsHotRestart(_ Nothing, out *bool) error {
 	_, err := h.heritable()
 	*out = err == nil
 	return nil
 }
 
-// Listeners is dataplane.Heritable's.
+// Listeners returns the data plane's listening sockets.
 func (h *Host) Listeners(_ Nothing, out *Parts) error {
 	return h.with(func(dp dataplane.Heritable) { out.Parts = dp.Listeners() })
 }
 
-// Suspend is dataplane.Heritable's.
+// Suspend stops reading datagrams and returns the sockets of the active UDP flows.
 func (h *Host) Suspend(_ Nothing, out *Parts) error {
 	return h.with(func(dp dataplane.Heritable) { out.Parts = dp.Suspend() })
 }
 
-// Yield is dataplane.Heritable's.
+// Yield closes the listeners, so that the new process receives all new connections.
 func (h *Host) Yield(Nothing, *Nothing) error { return h.with(dataplane.Heritable.Yield) }
 
-// Open is dataplane.Heritable's.
+// Open returns the data plane's open connection counts.
 func (h *Host) Open(_ Nothing, out *dataplane.Open) error {
 	return h.with(func(dp dataplane.Heritable) { *out = dp.Open() })
 }
 
-// Remain is dataplane.Heritable's.
+// Remain passes the old process's open connection counts to the data plane.
 func (h *Host) Remain(open dataplane.Open, _ *Nothing) error {
 	return h.with(func(dp dataplane.Heritable) { dp.Remain(open) })
 }
 
-// Inherit is dataplane.Heritable's.
+// Inherit passes the old process's listening sockets to the data plane.
 func (h *Host) Inherit(p Parts, _ *Nothing) error {
 	parts, err := p.fetch()
 	if err != nil {
@@ -75,7 +77,7 @@ func (h *Host) Inherit(p Parts, _ *Nothing) error {
 	return h.with(func(dp dataplane.Heritable) { dp.Inherit(parts) })
 }
 
-// Adopt is dataplane.Heritable's.
+// Adopt passes the old process's suspended UDP flows to the data plane.
 func (h *Host) Adopt(p Parts, _ *Nothing) error {
 	parts, err := p.fetch()
 	if err != nil {
@@ -84,7 +86,7 @@ func (h *Host) Adopt(p Parts, _ *Nothing) error {
 	return h.with(func(dp dataplane.Heritable) { dp.Adopt(parts) })
 }
 
-// fetch copies the files into this process.
+// fetch duplicates the file descriptors into this process.
 func (p Parts) fetch() ([]dataplane.Part, error) {
 	of, err := unix.PidfdOpen(p.Of, 0)
 	if err != nil {
@@ -101,10 +103,9 @@ func (p Parts) fetch() ([]dataplane.Part, error) {
 	return out, nil
 }
 
-// heritable says whether the data plane hands its sockets over.
 func (p *proxy) heritable() (yes bool) {
 	p.w.Helper()
-	p.ask("Heritable", Nothing{}, &yes)
+	p.ask("SupportsHotRestart", Nothing{}, &yes)
 	return yes
 }
 
@@ -115,8 +116,8 @@ func (p *proxy) open() dataplane.Open {
 	return out
 }
 
-// successor starts another process in p's place, as a planned restart does, with the services that p serves. A data plane that
-// hands over goes on in p too, for what is open there.
+// restart performs a planned restart and returns the new process. If the data plane supports hot
+// restart, p keeps running to serve its open connections.
 func (p *proxy) successor(services ...service) *proxy {
 	p.w.Helper()
 	last := program(services...)
@@ -138,7 +139,8 @@ func (p *proxy) successor(services ...service) *proxy {
 	return next
 }
 
-// take has p take what the former gives.
+// transferFiles calls exportMethod on the old process and passes the returned files to importMethod
+// on p.
 func (p *proxy) take(how string, former *proxy, what string) {
 	p.w.Helper()
 	parts := Parts{Of: former.cmd.Process.Pid}

@@ -9,89 +9,95 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// quietSweeps are how many sweeps in a row must find no connection until none is believed to be left.
+// requiredEmptyScans is the number of consecutive conntrack scans that must find no connections
+// before a drain is complete.
 const quietSweeps = 3
 
-// leaverKey is a member's address in a group.
+// drainingTargetKey identifies a target by its group and address.
 type leaverKey struct {
 	tag     tag
 	address netip.Addr
 }
 
-// leaver is a member that gets no new connection: it drains, or has left.
+// drainingTarget is a draining or removed target that may still have open connections.
 type leaver struct {
 	tenant lb.TenantID
 	member lb.MemberKey
 	since  time.Time
-	// drainFor as lb.Member has it.
+	// drainTimeout is the target's own drain timeout, or lb.DrainUnset to use that of the pool.
 	drainFor time.Duration
-	// gone from the Program.
+	// removed is true if the target is no longer in the configuration.
 	gone bool
-	tally
+	connCount
 }
 
-// closerKey is a route that a socket had.
+// drainingRouteKey identifies a route by its frontend socket, target group and target port.
 type closerKey struct {
 	socket lb.Socket
 	tag    tag
 	port   uint16
 }
 
-// closer is a route that a socket no longer has.
+// drainingRoute is a removed or replaced route that may still have open connections.
 type closer struct {
 	closerKey
 	id    lb.FrontendID
 	since time.Time
-	// drain bounds its connections; 0: never.
+	// drainTimeout limits how long the connections stay open. Zero means no limit.
 	drain  time.Duration
 	assign bool
-	tally
+	connCount
 }
 
-// tally is the number of connections counted last.
-type tally struct {
+// connCount holds the number of open connections that the last conntrack scan found.
+type connCount struct {
 	open int64
-	// counted at least once; quiet sweeps found none.
+	// counted is true after the first scan. emptyScans counts consecutive scans that found no
+	// connections.
 	counted bool
 	quiet   int
 }
 
-func (t *tally) note(open int64) {
+func (t *connCount) note(open int64) {
 	t.open, t.counted = open, true
 	if t.quiet++; open > 0 {
 		t.quiet = 0
 	}
 }
 
-// ended says that it has no connection and will have none.
-func (t *tally) ended() bool { return t.quiet >= quietSweeps }
+// isDrained reports whether enough consecutive scans have found no connections.
+func (t *connCount) ended() bool { return t.quiet >= quietSweeps }
 
-// shown is what to report: before it was counted it must not seem to be gone.
-func (t *tally) shown() int64 {
+// reported returns the connection count to publish. It returns 1 before the first scan, so that the
+// drain does not appear complete.
+func (t *connCount) shown() int64 {
 	if !t.counted {
 		return 1
 	}
 	return t.open
 }
 
-// flush is a member that takes no more datagrams.
+// flush identifies an unhealthy or removed target whose UDP, SCTP and unanswered TCP conntrack
+// entries must be deleted.
 type flush struct {
-	// mark of the spread; 0: all of the tag.
+	// mark limits the flush to one slot table. Zero selects all slot tables of the target group.
 	mark    mark
 	tag     tag
 	address netip.Addr
 }
 
-// leaving is what the watch looks for.
+// drainState holds the targets and routes whose connections the conntrack scans track.
 type leaving struct {
 	leavers map[leaverKey]*leaver
 	closers map[closerKey]*closer
 	flushes map[flush]int
-	// whole: a former process may have left connections that nobody knows of.
+	// fullScan is true until a scan has covered all of Fairlead's connections, including those left
+	// by a previous process.
 	whole bool
-	// found are the addresses that a former process left, until whole is done; true: it put them on this host.
+	// inherited holds the previous process's load balancer addresses until the full scan completes.
+	// The value is true if that process added the address to the host.
 	found map[netip.Addr]bool
-	// cut are the connections cut a moment ago; the watch's own.
+	// terminated lists recently terminated connections. Only the background goroutine accesses it.
 	cut []cutFlow
 }
 
@@ -99,7 +105,8 @@ func newLeaving() leaving {
 	return leaving{leavers: map[leaverKey]*leaver{}, closers: map[closerKey]*closer{}, flushes: map[flush]int{}, found: map[netip.Addr]bool{}}
 }
 
-// holdFound has all addresses that were found kept, until it is known which of them have connections.
+// retainInherited keeps all addresses found in the kernel until a full conntrack scan shows which
+// ones still have connections.
 func (d *Dataplane) holdFound() {
 	d.letGoFound()
 	for a, v := range d.vips {
@@ -110,7 +117,7 @@ func (d *Dataplane) holdFound() {
 	}
 }
 
-// letGoFound leaves each address to those that are known to need it.
+// releaseInherited drops the address references that retainInherited took.
 func (d *Dataplane) letGoFound() {
 	for a, assigned := range d.leaving.found {
 		d.use(a, -1, -one(assigned))
@@ -118,13 +125,13 @@ func (d *Dataplane) letGoFound() {
 	clear(d.leaving.found)
 }
 
-// departedSlots are the slots that a spread had.
+// replacedSlots holds the contents of a slot table before a commit.
 type departedSlots struct {
 	spread *spread
 	slots  []netip.Addr
 }
 
-// leave notes who has left with the changes that were committed.
+// updateDrains starts and cancels drains after a commit, and schedules a conntrack scan.
 func (d *Dataplane) leave(changes *lb.Changes, gone departed) {
 	now := time.Now()
 	for _, c := range changes.Groups {
@@ -158,7 +165,7 @@ func (d *Dataplane) leaveMember(now time.Time, tenant lb.TenantID, t tag, g *gro
 	case m.New != nil && m.New.Draining:
 		l := &leaver{tenant: tenant, member: m.Key, since: now, drainFor: m.New.DrainFor}
 		if old != nil && old.member == m.Key {
-			l.since, l.tally = old.since, old.tally
+			l.since, l.connCount = old.since, old.connCount
 		}
 		d.leaving.leavers[key] = l
 	case m.New != nil:
@@ -166,7 +173,7 @@ func (d *Dataplane) leaveMember(now time.Time, tenant lb.TenantID, t tag, g *gro
 	default:
 		d.leaving.flushes[flush{tag: t, address: m.Key.Address}] = 0
 		if g != nil {
-			if _, ok := g.addresses[m.Key.Address]; ok { // Another target has its address: its connections can't be told apart.
+			if _, ok := g.addresses[m.Key.Address]; ok { // Another target has the same address, so their connections are indistinguishable.
 				return
 			}
 		}
@@ -175,13 +182,14 @@ func (d *Dataplane) leaveMember(now time.Time, tenant lb.TenantID, t tag, g *gro
 			l.drainFor = m.Old.DrainFor
 		}
 		if old != nil && old.member == m.Key {
-			l.since, l.tally = old.since, old.tally
+			l.since, l.connCount = old.since, old.connCount
 		}
 		d.leaving.leavers[key] = l
 	}
 }
 
-// leaveRoute notes that a socket has no longer the route that it had, unless only what does not matter differs.
+// startRouteDrain starts draining the old route of s, unless the new route has the same target
+// group and port.
 func (d *Dataplane) leaveRoute(now time.Time, s *socket, old *route) {
 	if s.have != nil && s.have.tag == old.tag && s.have.port == old.port {
 		return
@@ -194,7 +202,7 @@ func (d *Dataplane) leaveRoute(now time.Time, s *socket, old *route) {
 	d.use(s.at.Address, 1, one(old.assign))
 }
 
-// returnRoute gives connections back to a route that a socket has again.
+// cancelRouteDrain stops draining a route that s uses again.
 func (d *Dataplane) returnRoute(s *socket) {
 	if s.have == nil {
 		return
@@ -206,7 +214,8 @@ func (d *Dataplane) returnRoute(s *socket) {
 	}
 }
 
-// flushDead has the datagrams of members that died go elsewhere.
+// flushUnhealthy schedules conntrack flushes for unhealthy targets, so that their UDP flows move to
+// other targets.
 func (d *Dataplane) flushDead(changes *lb.Changes, gone departed) {
 	dead := func(s *spread, a netip.Addr) {
 		if s.pool == nil || d.health.Of(s.key.Check, a) != lb.Unhealthy {
@@ -242,7 +251,7 @@ func (d *Dataplane) flushDead(changes *lb.Changes, gone departed) {
 	}
 }
 
-// publish makes what was counted last the Observation.
+// publish stores the latest connection counts for Observe and signals Changed if they differ.
 func (d *Dataplane) publish() {
 	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for _, l := range d.leaving.leavers {
@@ -265,7 +274,7 @@ func (d *Dataplane) publish() {
 		o.Closing[c.id] += open
 	}
 	for a := range d.leaving.found {
-		if v := d.vips[a]; v != nil && v.users == 1 { // Nobody else speaks for it.
+		if v := d.vips[a]; v != nil && v.users == 1 { // No frontend or draining route reports this address as in use.
 			o.Closing[lb.FrontendID{Address: a}]++
 		}
 	}

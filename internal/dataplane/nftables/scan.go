@@ -12,42 +12,47 @@ import (
 )
 
 const (
-	// settle is the time that packets need that were on their way when a change took effect.
+	// settleDelay is how long a scan waits after a commit for in-flight packets to be processed.
 	settle = 20 * time.Millisecond
-	// Between two sweeps there is at least the one, and rest times what the last one took, so that counting never takes
-	// more than a thirtieth of a processor; when nothing changes it becomes seldom. Flows to a dead member wait for restFlush times.
+	// The interval between conntrack scans backs off from minScanInterval to maxScanInterval while
+	// the connection counts do not change.
 	sweepSoon   = 250 * time.Millisecond
 	sweepSeldom = 2 * time.Second
-	// sweepLazy is for marks that connections still have, and that nobody waits for.
+	// idleScanInterval applies when the only remaining work is to free unused marks.
 	sweepLazy = 30 * time.Second
+	// The pause after a scan is at least scanPauseFactor times its CPU time, which limits scans to
+	// about 3% of a core. flushPauseFactor applies while flows to a failed target await a flush.
 	rest      = 30
 	restFlush = 3
-	// probeAgain is when a member is asked again: it answers no more often than every half second.
+	// reprobeDelay is the delay before a target is probed again. Linux answers invalid segments at
+	// most every 500 ms.
 	probeAgain = 600 * time.Millisecond
-	// forgetCut is how long a connection that was cut is remembered, so that both ends learn of it.
+	// terminatedRetention is how long a terminated connection stays in conntrack, so that both ends
+	// receive a reset.
 	forgetCut = 5 * time.Second
-	// actFor bounds how long a sweep ends connections, one request each; what is left waits for the next.
+	// terminateTimeout limits the time that one scan spends terminating connections, which takes one
+	// netlink request each. The next scan handles the rest.
 	actFor = time.Second
 )
 
-// cutFlow is a connection that was cut.
+// terminatedFlow is a terminated connection whose conntrack entry has not been deleted yet.
 type cutFlow struct {
 	flow flow
 	at   time.Time
-	// again: the member was asked again.
+	// reprobed is true once the second probe has been sent to the target.
 	again bool
 }
 
-// watch counts connections of who leaves, and ends them in time.
+// watch runs conntrack scans and drift checks until the data plane is closed.
 func (d *Dataplane) watch() {
-	runtime.LockOSThread() // to know how long this thread worked
+	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	pause, took := sweepSoon, time.Duration(0)
-	var next, ended time.Time // next is zero while nobody leaves
+	var next, ended time.Time // next is zero while no scan is scheduled.
 	for {
 		select {
 		case <-d.done:
@@ -99,8 +104,8 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-// patience is how many times what the last sweep took must have passed before the next: flows to a dead member don't
-// wait as long as those that are counted.
+// pauseFactor returns the minimum pause before the next scan, as a multiple of the last scan's CPU
+// time. The pause is shorter while flows to a failed target await a flush.
 func (d *Dataplane) patience() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -110,7 +115,7 @@ func (d *Dataplane) patience() time.Duration {
 	return rest
 }
 
-// worked is how long the calling thread has used a processor.
+// threadCPUTime returns the CPU time that the calling thread has used.
 func worked() time.Duration {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_THREAD, &u); err != nil {
@@ -119,13 +124,14 @@ func worked() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// found is what a sweep found.
+// scanResult determines when the next conntrack scan runs.
 type found struct {
-	// active: somebody waits for connections to end. lingers: a mark waits to be free.
+	// active is true while a drain or flush is in progress. marksInUse is true if connections still
+	// carry the mark of an unused slot table.
 	active, lingers, changed bool
-	// short: there was more to end than there was time for.
+	// timedOut is true if the scan stopped before it had terminated all expired connections.
 	short bool
-	// due is when the next connection is to be cut.
+	// due is the earliest time at which a connection must be terminated, probed or deleted.
 	due time.Time
 }
 
@@ -135,13 +141,13 @@ func (f *found) sooner(t time.Time) {
 	}
 }
 
-// sweep is one look at all connections that matter.
+// scan holds the state of one pass over the conntrack entries.
 type sweep struct {
 	d       *Dataplane
 	now     time.Time
 	whole   bool
-	missing bool // some may not have been looked at
-	partial bool // so, or some that were to be ended have not been
+	missing bool // The dump may have skipped entries.
+	partial bool // Entries were skipped, or terminations remain.
 	found   found
 	leavers map[leaverKey]int64
 	closers map[closerKey]int64
@@ -149,18 +155,19 @@ type sweep struct {
 	flushes map[flush]bool
 	cut     []flow
 	forget  []flow
-	// local is built when the sweep finds its first delegated flow.
+	// local is built when the scan first finds a connection that kube-proxy translated.
 	local *localTargets
 }
 
-// sweep counts, cuts and flushes.
+// scan counts draining connections, terminates those past their drain timeout, and flushes flows to
+// failed targets.
 func (d *Dataplane) sweep(now time.Time) found {
 	s := &sweep{d: d, now: now, leavers: map[leaverKey]int64{}, closers: map[closerKey]int64{}, perMark: map[mark]int64{}, flushes: map[flush]bool{}}
 	m, mask, any := s.begin()
 	if any {
 		err := dumpFlows(d.flows, m, mask, s.look)
 		if err != nil && !errors.Is(err, nl.ErrInterrupted) {
-			d.log.Warn("connections can't be counted", "err", err)
+			d.log.Warn("failed to list conntrack entries", "err", err)
 			return found{active: true}
 		}
 		s.missing = s.missing || err != nil
@@ -170,7 +177,8 @@ func (d *Dataplane) sweep(now time.Time) found {
 	return s.end()
 }
 
-// begin says which marks are to be looked at.
+// prepare returns the mark and mask that select the conntrack entries to scan, or false if there is
+// nothing to scan.
 func (s *sweep) begin() (m, mask mark, any bool) {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
@@ -200,13 +208,14 @@ func (s *sweep) begin() (m, mask mark, any bool) {
 		if !any {
 			m, any = k, true
 		}
-		// Marks that differ in a bit are looked at without it: too many rather than too few.
+		// A dump takes only one filter, so ignore the bits in which the marks differ. Extra matches are
+		// harmless.
 		mask &^= m ^ k
 	}
 	return m & mask, mask, any
 }
 
-// look judges one connection.
+// visit counts one conntrack entry and queues it for termination or deletion if necessary.
 func (s *sweep) look(f *flow) {
 	if !f.mark.ours() || f.member == f.vip {
 		return
@@ -231,10 +240,11 @@ func (s *sweep) look(f *flow) {
 		f.target = s.delegatedTarget(f, sp)
 	}
 	if f.protocol != unix.IPPROTO_TCP || f.state <= tcpSynSent {
-		// What has no connection to lose goes elsewhere with its next packet.
+		// Without an established TCP connection, deleting the entry moves the flow to another target on
+		// its next packet.
 		a := f.target.Addr()
 		flushed := s.flushes[flush{tag: sp.tag, address: a}] || s.flushes[flush{mark: m, tag: sp.tag, address: a}]
-		if flushed && !slices.Contains(sp.have, a) { // Else it is back, with new flows.
+		if flushed && !slices.Contains(sp.have, a) { // Keep the flows of a target that has recovered.
 			s.forget = append(s.forget, f.keep())
 			return
 		}
@@ -265,7 +275,7 @@ func (s *sweep) drainOf(at lb.Socket, c *closer) time.Duration {
 	return s.d.o.OrphanTimeout
 }
 
-// closerOf is the route of f, if its socket no longer has it.
+// drainingRouteOf returns the draining route that f uses, or nil if its route is still active.
 func (s *sweep) closerOf(at lb.Socket, sp *spread, f *flow) *closer {
 	k := closerKey{at, sp.tag, f.target.Port()}
 	c := s.d.leaving.closers[k]
@@ -275,7 +285,8 @@ func (s *sweep) closerOf(at lb.Socket, sp *spread, f *flow) *closer {
 	if socket := s.d.sockets[at]; socket != nil && socket.have != nil && socket.have.tag == sp.tag && socket.have.port == f.target.Port() {
 		return nil
 	}
-	// A former process left it. Whose it was nobody knows; its address must not seem to be free.
+	// The connection belongs to an unknown frontend that a previous process removed. Track it so that
+	// its address is reported as in use.
 	assigned := s.d.assigned.ours[at.Address]
 	c = &closer{closerKey: k, id: idOf("", at), since: s.now, drain: s.d.o.OrphanTimeout, assign: assigned}
 	s.d.leaving.closers[k] = c
@@ -289,7 +300,7 @@ func (s *sweep) leaverOf(at lb.Socket, sp *spread, f *flow) *leaver {
 	if l != nil || !s.whole {
 		return l
 	}
-	if sp.group == nil { // Nobody uses the group: its routes are closers.
+	if sp.group == nil { // The group is unused, so its connections are tracked by route.
 		return nil
 	}
 	if _, ok := sp.group.addresses[f.target.Addr()]; ok {
@@ -300,7 +311,7 @@ func (s *sweep) leaverOf(at lb.Socket, sp *spread, f *flow) *leaver {
 	return l
 }
 
-// bound has f cut if its time is over.
+// checkDeadline queues f for termination if its drain timeout has expired.
 func (s *sweep) bound(f *flow, since time.Time, drain time.Duration) {
 	if drain <= 0 {
 		return
@@ -310,12 +321,12 @@ func (s *sweep) bound(f *flow, since time.Time, drain time.Duration) {
 		return
 	}
 	if n := len(s.cut); n > 0 && s.cut[n-1].client == f.client && s.cut[n-1].vip == f.vip && s.cut[n-1].protocol == f.protocol {
-		return // by its route as well as by its member
+		return // The flow is already queued because its route's timeout expired too.
 	}
 	s.cut = append(s.cut, f.keep())
 }
 
-// act ends what was found to be over, for as long as it may.
+// terminateQueued terminates or deletes the queued flows, for at most terminateTimeout.
 func (s *sweep) act() {
 	end := time.Now().Add(actFor)
 	for i := range s.cut {
@@ -329,7 +340,7 @@ func (s *sweep) act() {
 			continue
 		}
 		if err := f.setCut(s.d.flows); err != nil {
-			s.d.log.Warn("connection can't be cut", "client", f.client.String(), "err", err)
+			s.d.log.Warn("failed to terminate connection after its drain timeout", "client", f.client.String(), "err", err)
 			continue
 		}
 		s.d.probes.probe(f.vip, f.client)
@@ -340,13 +351,14 @@ func (s *sweep) act() {
 			break
 		}
 		if err := s.forget[i].delete(s.d.flows); err != nil {
-			s.d.log.Warn("connection can't be forgotten", "client", s.forget[i].client.String(), "err", err)
+			s.d.log.Warn("failed to delete conntrack entry", "client", s.forget[i].client.String(), "err", err)
 		}
 	}
 	s.forgetCut(end)
 }
 
-// over says that no more is to be ended now: it took long, or the data plane closes. The rest is found again.
+// shouldStop reports whether the deadline has passed or the data plane is closing. The next scan
+// finds the remaining flows.
 func (s *sweep) over(end time.Time) bool {
 	select {
 	case <-s.d.done:
@@ -358,7 +370,7 @@ func (s *sweep) over(end time.Time) bool {
 	return s.found.short
 }
 
-// end notes what was counted.
+// finish publishes the connection counts and cleans up completed drains.
 func (s *sweep) end() found {
 	d := s.d
 	d.mu.Lock()
@@ -375,7 +387,7 @@ func (s *sweep) end() found {
 	}
 	for f, n := range l.flushes {
 		if !s.flushes[f] || s.partial {
-			continue // it came meanwhile, or not all were seen
+			continue // The flush was requested during this scan, or the scan was incomplete.
 		}
 		if l.flushes[f] = n + 1; n+1 >= 2 {
 			delete(l.flushes, f)
@@ -415,7 +427,7 @@ func (s *sweep) countLeft() {
 		if v.ended() || v.since.After(s.now) {
 			continue
 		}
-		s.note(&v.tally, s.leavers[k])
+		s.note(&v.connCount, s.leavers[k])
 		if v.ended() && v.gone {
 			delete(l.leavers, k)
 			continue
@@ -427,7 +439,7 @@ func (s *sweep) countLeft() {
 			s.found.active = true
 			continue
 		}
-		s.note(&c.tally, s.closers[k])
+		s.note(&c.connCount, s.closers[k])
 		if c.ended() {
 			delete(l.closers, k)
 			s.d.use(k.socket.Address, -1, -one(c.assign))
@@ -437,8 +449,9 @@ func (s *sweep) countLeft() {
 	}
 }
 
-// note keeps a count. That none was seen says nothing where not all were looked at.
-func (s *sweep) note(t *tally, open int64) {
+// record stores a connection count. It ignores a count of zero if the dump may have skipped
+// entries.
+func (s *sweep) note(t *connCount, open int64) {
 	if s.missing && open == 0 {
 		return
 	}
@@ -446,7 +459,8 @@ func (s *sweep) note(t *tally, open int64) {
 	t.note(open)
 }
 
-// forgetCut lets conntrack forget what was cut a while ago. Nobody but the watch knows of what was cut: it needs no lock.
+// expireTerminated probes recently terminated connections again and deletes their conntrack entries
+// after terminatedRetention. It needs no lock, because only the background goroutine uses the list.
 func (s *sweep) forgetCut(end time.Time) {
 	l := &s.d.leaving
 	for _, f := range s.cut {
@@ -472,20 +486,20 @@ func (s *sweep) forgetCut(end time.Time) {
 			continue
 		}
 		if err := c.flow.delete(s.d.flows); err != nil {
-			s.d.log.Warn("connection can't be forgotten", "client", c.flow.client.String(), "err", err)
+			s.d.log.Warn("failed to delete conntrack entry", "client", c.flow.client.String(), "err", err)
 		}
 	}
 	clear(l.cut[len(kept):])
 	l.cut = kept
 }
 
-// tidy takes out of the table what only connections still needed, now that they have ended.
+// collectGarbage removes the marks and addresses whose last connections have closed.
 func (d *Dataplane) tidy() {
 	if d.stale || len(d.dirty.spreads)+len(d.dirty.vips) == 0 {
 		return
 	}
-	if err := d.commit(d.change()); err != nil { // The next Apply looks why.
-		d.log.Warn("table can't be tidied", "err", err)
+	if err := d.commit(d.change()); err != nil { // The next Apply retries with the whole configuration.
+		d.log.Warn("failed to remove unused elements from the nftables table", "err", err)
 		d.stale = true
 		return
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/ti-mo/conntrack"
 )
 
-// fill has conntrack know n established connections by mark over members of tenant-0.
+// fillConntrack creates n established conntrack entries with the given mark for the targets of
+// tenant-0.
 func fill(b *testing.B, ns *netns.Namespace, n int, mark uint32) {
 	err := ns.Do(func() error {
 		c, err := conntrack.Dial(nil)
@@ -47,8 +48,7 @@ func used() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkCounting is the share of a processor that it takes to count the connections of a member that drains, for
-// as long as it does.
+// BenchmarkConntrackScan measures the CPU usage of counting connections while a target drains.
 func BenchmarkCounting(b *testing.B) {
 	for _, n := range []int{1000, 50000} {
 		b.Run(fmt.Sprintf("connections=%d", n), func(b *testing.B) {

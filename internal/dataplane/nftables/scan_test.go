@@ -9,9 +9,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// A member that drains is drained when all connections were looked at and none was its own: not before the first count, and not by a
-// look that was interrupted, in which some may be missing.
-func TestNoneIsSaidOnlyWhenAllWereSeen(t *testing.T) {
+// A count of zero means that a drain is complete, so it must not be reported before the first scan
+// or after an interrupted scan.
+func TestZeroCountRequiresCompleteScan(t *testing.T) {
 	now := time.Now()
 	member := lb.MemberKey{UID: "m", Address: netip.MustParseAddr("192.0.2.1")}
 	key := leaverKey{address: member.Address}
@@ -28,34 +28,34 @@ func TestNoneIsSaidOnlyWhenAllWereSeen(t *testing.T) {
 		t.Helper()
 		o := d.Observe()
 		if n := o.Draining["t"][member]; n != want {
-			t.Errorf("%s: the member has %d connections, want %d", when, n, want)
+			t.Errorf("%s: got %d target connections, want %d", when, n, want)
 		}
 		if n := o.Closing[frontend]; n != want {
-			t.Errorf("%s: the frontend has %d connections, want %d", when, n, want)
+			t.Errorf("%s: got %d frontend connections, want %d", when, n, want)
 		}
 	}
 	sweeps := func(n int64, interrupted bool) found {
 		s := &sweep{d: d, now: now, missing: interrupted, leavers: map[leaverKey]int64{key: n}, closers: map[closerKey]int64{at: n}, perMark: map[mark]int64{free.mark: n}}
 		return s.end()
 	}
-	shows("before the first count", 1)
+	shows("before the first scan", 1)
 	for range 2 * quietSweeps {
 		if f := sweeps(0, true); !f.active {
-			t.Error("nobody looks again")
+			t.Error("no scan is scheduled after an interrupted scan")
 		}
 	}
-	shows("none was seen of some", 1)
+	shows("after interrupted empty scans", 1)
 	sweeps(8, false)
-	shows("counted", 8)
+	shows("after a complete scan", 8)
 	for range 2 * quietSweeps {
 		sweeps(0, true)
 	}
-	shows("none was seen of some, after a count", 8)
+	shows("after more interrupted empty scans", 8)
 	if free.quiet != 0 {
-		t.Error("its mark is about to be given to others")
+		t.Error("interrupted scans counted toward freeing the mark")
 	}
 	sweeps(3, true)
-	shows("some were seen", 3)
+	shows("after an interrupted scan with connections", 3)
 	sweeps(0, false)
-	shows("none is left", 0)
+	shows("after a complete empty scan", 0)
 }

@@ -10,36 +10,36 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// shop is the tenant that has what names no other.
+// shop is the default tenant.
 const shop lb.TenantID = "shop"
 
-// service is one frontend with its pool and its group, in short.
+// service is a compact description of a frontend with its pool and target group.
 type service struct {
 	tenant   lb.TenantID
 	name     string
 	at       netip.AddrPort
 	protocol lb.Protocol
-	// port on the members.
+	// port is the target port.
 	port    uint16
 	members []lb.Member
-	// group is the service's own unless it is named.
+	// group defaults to the service's name.
 	group lb.GroupID
-	// pool and front hold what differs from the plain case.
+	// pool and front hold settings that override the defaults.
 	pool  lb.Pool
 	front lb.Frontend
 }
 
-// web is the plain service: TCP over IPv4, no check.
+// web returns a basic TCP service over IPv4 without health checks.
 func web(members ...lb.Member) service {
 	return service{name: "web", at: vip(1, 80), port: echoPort, members: members}
 }
 
-// dns is the plain service over UDP.
+// dns returns a basic UDP service.
 func dns(members ...lb.Member) service {
 	return service{name: "dns", at: vip(1, 53), protocol: lb.UDP, port: echoPort, members: members}
 }
 
-// vip is an address that is served; vip6 one of IPv6.
+// vip and vip6 return the nth IPv4 and IPv6 load balancer address with the given port.
 func vip(n, port int) netip.AddrPort {
 	return netip.MustParseAddrPort(fmt.Sprintf("10.80.0.%d:%d", n, port))
 }
@@ -48,7 +48,7 @@ func vip6(n, port int) netip.AddrPort {
 	return netip.MustParseAddrPort(fmt.Sprintf("[fd80::%d]:%d", n, port))
 }
 
-// m is the member of that number; m6 the same one's IPv6 address.
+// m and m6 return target n with its IPv4 and IPv6 address, respectively.
 func m(n int) lb.Member {
 	name := fmt.Sprintf("m%d", n)
 	return lb.Member{
@@ -92,14 +92,13 @@ func (s *service) complete() {
 	s.front.ID = s.id()
 }
 
-// id is the frontend's.
 func (s service) id() lb.FrontendID {
 	return lb.FrontendID{
 		Tenant: cmp.Or(s.tenant, shop), LoadBalancer: s.name, Address: s.at.Addr(), Protocol: cmp.Or(s.protocol, lb.TCP), Port: s.at.Port(),
 	}
 }
 
-// program is what a proxy serves that serves the services.
+// buildConfig returns the data plane configuration for the services.
 func program(services ...service) *lb.Program {
 	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for _, s := range services {
@@ -118,7 +117,7 @@ func program(services ...service) *lb.Program {
 	return p
 }
 
-// arrange sorts the frontends and makes the listeners.
+// rebuildListeners sorts the frontends and derives the listeners from them.
 func arrange(p *lb.Program) {
 	p.Listeners = nil
 	for _, s := range p.Tenants {
@@ -138,7 +137,7 @@ func compareIDs(a, b lb.FrontendID) int {
 		strings.Compare(string(a.Protocol), string(b.Protocol)), cmp.Compare(a.Port, b.Port))
 }
 
-// concerns says whether a Problem is about the service.
+// isAffectedBy reports whether problem p refers to the service.
 func (s service) concerns(p lb.Problem) bool {
 	id, o := s.id(), p.Object
 	return o.Kind == lb.KindLoadBalancer && o.Namespace == string(id.Tenant) && o.Name == id.LoadBalancer &&

@@ -8,19 +8,17 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-// patience bounds every wait for something that must come.
+// waitTimeout limits how long a test waits for an expected event.
 const patience = 20 * time.Second
 
-// world is the network of one flow:
+// testEnv is the network of one scenario:
 //
-//	client ──┐                 ┌── member 1
-//	         ├── front   back ─┼── member 2
-//	         │     │       │   └── …
-//	         │     └─ lb1 ─┤
-//	         │     └─ lb2 ─┘
+//	                 ┌─ lb1 ─┐        ┌── target 1
+//	client ── front ─┤       ├─ back ─┼── target 2
+//	                 └─ lb2 ─┘        └── ...
 //
-// front and back are switches. The addresses that are served are routed to a
-// load balancer's front; members have lb1 as their way to everywhere.
+// front and back are bridges. Initially, the client routes load balancer addresses to lb1, which is
+// also the targets' default gateway.
 type world struct {
 	*testing.T
 	factory Factory
@@ -31,7 +29,7 @@ type world struct {
 	members map[int]*member
 }
 
-// host is a load balancer's namespace. Processes on it come and go.
+// host is the network namespace of a load balancer host. It outlives the data plane processes.
 type host struct {
 	ns     *netns.Namespace
 	number int
@@ -40,14 +38,15 @@ type host struct {
 const (
 	clientAddress  = "10.1.0.2"
 	clientAddress6 = "fd01::2"
-	// manyClients are the client's too, each of them.
+	// The client can use any address in these ranges as its source.
 	manyClients, manyClients6 = "10.2.0.0/16", "fd02::/64"
 	vips, vips6               = "10.80.0.0/24", "fd80::/64"
-	// assignedVIP is the number of the addresses that no host has; all below are on a Local host.
+	// assignedVIP is the index of the VIP that the data plane must add to the host itself. In Local
+	// mode, all lower indexes are preconfigured.
 	assignedVIP = 9
 )
 
-// backAddress is what members see of a load balancer that doesn't show them the client.
+// backAddress returns the source address that targets see for masqueraded connections.
 func (h *host) backAddress() string  { return fmt.Sprintf("10.3.0.%d", h.number) }
 func (h *host) frontAddress() string { return fmt.Sprintf("10.1.0.1%d", h.number) }
 
@@ -73,7 +72,7 @@ func newWorld(t *testing.T, f Factory) *world {
 	return w
 }
 
-// host adds a load balancer's host.
+// addHost adds a load balancer host.
 func (w *world) host() *host {
 	w.Helper()
 	n := len(w.hosts) + 1
@@ -99,7 +98,7 @@ func (w *world) host() *host {
 	return h
 }
 
-// via sends the client's traffic by another host, as a router does when one is lost.
+// routeVia routes the client's traffic through h, as a router would after a failover.
 func (w *world) via(h *host) {
 	w.Helper()
 	w.client.Route(vips, h.frontAddress())
@@ -107,7 +106,7 @@ func (w *world) via(h *host) {
 	w.must(w.net.Err())
 }
 
-// serve starts members 1 to n and a first process on the first host, which serves the services.
+// serve starts targets 1 to n and a data plane on the first host, and applies the services.
 func (w *world) serve(n int, services ...service) *proxy {
 	w.Helper()
 	for i := 1; i <= n; i++ {
@@ -126,15 +125,15 @@ func (w *world) must(err error) {
 	}
 }
 
-// until waits until ok says so.
+// waitUntil fails the test unless ok returns true within waitTimeout.
 func (w *world) until(what string, ok func() bool) {
 	w.Helper()
 	if !wait(patience, ok) {
-		w.Fatalf("waited in vain: %s", what)
+		w.Fatalf("timed out waiting until %s", what)
 	}
 }
 
-// wait asks ok again and again, for as long as that; it says whether ok said so.
+// wait polls ok and reports whether it returned true before the timeout.
 func wait(most time.Duration, ok func() bool) bool {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

@@ -19,42 +19,46 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// Ports that members listen on, IPv4 and IPv6 alike.
+// Targets listen on these ports over IPv4 and IPv6.
 const (
-	// echoPort says over TCP who is there and whom it sees, then echoes lines; over UDP it says so with each datagram.
+	// echoPort sends a greeting with the target's name and the client's address, then echoes lines.
+	// Over UDP, every reply includes the greeting.
 	echoPort = 7000
-	// otherPort is the same.
+	// otherPort behaves like echoPort.
 	otherPort = 7001
-	// headedPort is the same for TCP connections that begin with a PROXY header, whose client it says that it sees.
+	// proxyProtocolPort behaves like echoPort over TCP, but requires a PROXY header and reports the
+	// client address from it.
 	headedPort = 7002
-	// webPort answers as test/framework/traffic asks.
+	// webPort serves the traffic generator's HTTP protocol.
 	webPort = 8080
-	// healthPort answers checks over HTTP.
+	// healthPort serves HTTP health checks.
 	healthPort = 8081
 )
 
-// What members do at a client's word; every other line is echoed.
+// Clients can send these commands to a target. All other lines are echoed.
 const (
-	// upload takes all that comes and answers with its checksum at the end.
+	// upload makes the target read until EOF and reply with the size and checksum.
 	upload = "upload\n"
-	// download sends downloadSize bytes and ends; the last line is their checksum.
+	// download makes the target send downloadSize bytes and their checksum, then close the
+	// connection.
 	download = "download\n"
-	// hush ends the member's direction, and goes on to listen.
-	hush = "hush\n"
+	// closeWrite makes the target close its sending side and keep reading.
+	hush = "close-write\n"
 
 	downloadSize = 32 << 20
 )
 
-// member is a host with servers.
+// targetHost is a network namespace that runs the test servers of one target.
 type member struct {
 	w    *world
 	name string
 	ns   *netns.Namespace
 	n    int
 
-	// status is what a check over HTTP gets.
+	// status is the HTTP status code returned to health checks.
 	status atomic.Int32
-	// malformed counts connections to headedPort without a header, heard the bytes after hush.
+	// malformed counts connections that lacked a required PROXY header. received counts the bytes
+	// read after closeWrite.
 	malformed, heard atomic.Int64
 	// gate is locked while the servers hang.
 	gate    sync.RWMutex
@@ -66,7 +70,7 @@ type member struct {
 	running sync.WaitGroup
 }
 
-// member adds the member of that number, running.
+// addTarget creates and starts target n.
 func (w *world) member(n int) *member {
 	w.Helper()
 	m := &member{w: w, name: fmt.Sprintf("m%d", n), n: n, conns: map[net.Conn]struct{}{}}
@@ -90,7 +94,7 @@ func (m *member) addresses() {
 	m.routeBy(m.w.hosts[0])
 }
 
-// routeBy makes a load balancer's host the member's way to everywhere.
+// setGateway points the target's default routes at load balancer host h.
 func (m *member) routeBy(h *host) {
 	m.w.Helper()
 	m.ns.Route("0.0.0.0/0", h.backAddress())
@@ -116,7 +120,7 @@ func (m *member) run() {
 	}))
 }
 
-// die ends the servers as a node's end does: nobody listens, open connections are reset.
+// stop simulates a crash by closing the listeners and resetting open connections.
 func (m *member) die() {
 	m.mu.Lock()
 	for _, c := range m.open {
@@ -133,7 +137,7 @@ func (m *member) die() {
 	m.running.Wait()
 }
 
-// hang lets the servers take everything and answer nothing, until resume.
+// hang makes the servers accept connections without responding until resume is called.
 func (m *member) hang() {
 	m.gate.Lock()
 	m.hanging = true
@@ -151,7 +155,8 @@ func (m *member) wait() {
 	defer m.gate.RUnlock()
 }
 
-// vanish takes the member's host off the network, without a word; appear brings it back.
+// disconnect takes the target's interface down without closing connections. reconnect reverses
+// this.
 func (m *member) vanish() {
 	m.w.Helper()
 	m.ns.Down("eth0")
@@ -249,7 +254,8 @@ func (m *member) echo(c net.Conn, in *bufio.Reader) {
 	}
 }
 
-// noise are bytes without end that no compression and no repetition makes right by chance.
+// randomStream returns an endless pseudorandom stream, so that checksums detect repeated or
+// reordered data.
 func noise() io.Reader { return rand.NewChaCha8([32]byte{}) }
 
 func (m *member) serveUDP(port int) {
@@ -294,7 +300,7 @@ func (m *member) answer(w http.ResponseWriter, r *http.Request) {
 }
 
 func (m *member) identity() traffic.Identity {
-	return traffic.Identity{Cluster: "members", Namespace: string(shop), Pod: m.name, Node: m.name}
+	return traffic.Identity{Cluster: "targets", Namespace: string(shop), Pod: m.name, Node: m.name}
 }
 
 func (m *member) hold(w http.ResponseWriter, r *http.Request) {
@@ -321,8 +327,8 @@ func (m *member) hold(w http.ResponseWriter, r *http.Request) {
 
 var errHeader = errors.New("no PROXY header")
 
-// readHeader reads a PROXY header, version 1 or 2, and returns the client that it names, with the version: "v1 10.1.0.2:4711",
-// or "v2 local" for a connection of nobody else's.
+// readHeader parses a PROXY protocol header and returns its version and client address, such as "v1
+// 10.1.0.2:4711". The address is "local" if the header names no client.
 func readHeader(in *bufio.Reader) (string, error) {
 	const signature = "\r\n\r\n\x00\r\nQUIT\n"
 	start, err := in.Peek(6)
