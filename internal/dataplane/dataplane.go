@@ -6,42 +6,46 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Dataplane turns a Program into running configuration on this host. One
-// goroutine calls Check, Recover and Apply, and coalesces what is pending;
-// Observe and Changed may be called from another.
+// Dataplane forwards traffic on this host according to an lb.Config. Check, Recover and Apply are
+// called from a single goroutine, which coalesces pending updates. Observe and Changed may be
+// called concurrently from another goroutine.
 type Dataplane interface {
-	// Name is the word for this data plane in flags, reports and metrics.
+	// Name returns the name of the data plane as used in flags, reports and metrics.
 	Name() string
 
-	// Check says what this data plane cannot express. It is pure: it looks at nothing but its argument.
-	// What it names is left out of Apply by the caller, port by port.
+	// Check returns the settings that this data plane does not support. The result depends only on
+	// the argument. The caller omits rejected ports from the Config that it passes to Apply.
 	Check(*lb.Snapshot) []lb.Problem
 
-	// Recover is called once, before Apply: it compares lastGood with what runs and changes nothing.
+	// Recover compares lastGood with the state of the host without changing that state. It is called
+	// once, before the first Apply.
 	Recover(ctx context.Context, lastGood *lb.Program) (Drift, error)
 
-	// Apply returns when new connections follow next. changes is lb.Diff(previous, next), where previous
-	// is the Program of the last Apply that returned no error. Objects that can't be applied are in
-	// Outcome.Refused and cost nobody else anything; they are tried again at the next Apply. An error
-	// means that the former Program still runs as a whole.
+	// Apply returns once new connections are routed according to next. changes must be
+	// lb.Diff(previous, next), where previous is the Config of the last successful Apply.
+	//
+	// Objects that cannot be applied are listed in Outcome.Rejected. They do not affect other objects
+	// and are retried by the next Apply. On error, the previous Config remains fully in effect.
 	Apply(ctx context.Context, next *lb.Program, changes lb.Changes) (Outcome, error)
 
-	// Changed receives a value when Observe has something new to say. It has a buffer of one: values
-	// coalesce, none is lost.
+	// Changed returns a channel that is signaled when the result of Observe changes. Signals are
+	// coalesced.
 	Changed() <-chan struct{}
 
-	// Observe says what goes on now, whole; it is cheap. What Program and Observation together say is a level, not an
-	// event, so that nothing is missed by a reader who comes late.
+	// Observe returns the current drain state. It is cheap. The result is a full snapshot, so a
+	// caller does not need to see every change.
 	Observe() Observation
 
-	// Close lets go of everything: listeners first, then open connections until ctx ends. A data plane that
-	// outlives its process lets go of nothing but what it holds: what was applied goes on being served.
+	// Close closes the listeners and then waits for open connections until ctx is done. A data plane
+	// that outlives its process only releases the resources of this process and keeps forwarding
+	// traffic.
 	Close(ctx context.Context) error
 }
 
-// Drift says how what runs differs from the last Program known.
+// Drift describes how the state of the host differs from the last known Config.
 type Drift struct {
-	// Missing and Foreign count frontends that should run and don't, and that run and should not.
+	// Missing counts frontends that are configured but not running. Unexpected counts frontends that
+	// are running but not configured.
 	Missing, Foreign int
 }
 
@@ -49,30 +53,30 @@ type Drift struct {
 type Result string
 
 const (
-	// None: nothing had to be done.
+	// None means that no change was needed.
 	None Result = "None"
-	// Hot: in place, open connections untouched.
+	// Hot means that the change was applied in place without affecting open connections.
 	Hot Result = "Hot"
-	// Reload: a new process or worker took over.
+	// Reload means that a new process or worker took over.
 	Reload Result = "Reload"
 )
 
-// Outcome is what an Apply did.
+// Outcome describes the effect of an Apply call.
 type Outcome struct {
 	How Result
-	// Because names the change that forced How, in a few words.
+	// Reason briefly describes the change that led to Result.
 	Because string
-	// Refused objects, each naming LoadBalancer and port.
+	// Rejected lists the LoadBalancer ports that could not be applied.
 	Refused []lb.Problem
 }
 
-// Observation is what goes on in a data plane besides plainly serving its Program.
+// Observation lists the targets and frontends that are still draining.
 type Observation struct {
-	// Draining holds the members, of the Program or gone from it, that get no new connection and have
-	// open ones. A member that is Draining in the applied Program and is missing here is gone.
+	// Draining counts the open connections of draining and removed targets. A target that is marked
+	// Draining in the applied Config and is not listed here has finished draining.
 	Draining map[lb.TenantID]map[lb.MemberKey]int64
-	// Closing holds frontends that are no longer in the Program and still have open connections.
-	// A frontend that is in neither is gone: its listener is closed.
+	// Closing counts the open connections of frontends that were removed from the Config. A removed
+	// frontend that is not listed here is fully closed.
 	Closing map[lb.FrontendID]int64
 }
 
@@ -90,12 +94,13 @@ type PoolRef struct {
 	Pool   lb.PoolID
 }
 
-// PathFault is where connections are lost.
+// PathFault identifies where client connections are lost.
 type PathFault string
 
 const (
-	// ForwardDropped means that this host's firewall drops them.
+	// ForwardDropped means that this host's firewall drops forwarded packets.
 	ForwardDropped PathFault = "ForwardDropped"
-	// NoReplies means that they leave with the client's address and no reply returns through this host.
+	// NoReplies means that packets are forwarded with the client's source IP, but no replies return
+	// through this host.
 	NoReplies PathFault = "NoReplies"
 )

@@ -1,5 +1,4 @@
-// Package dataplane is the seam between the model and whatever carries
-// traffic: a Dataplane turns an lb.Program into running configuration on this
-// host, and says what goes on there. Implementations are in the folders below,
-// and named in internal/app/registry.go alone.
+// Package dataplane defines the interface between the load balancer model and the code that
+// forwards traffic. A Dataplane applies an lb.Config to this host and reports draining connections.
+// Implementations live in subpackages and are registered in internal/app/registry.go.
 package dataplane

@@ -15,48 +15,50 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// DefaultConcurrency bounds the checks in flight where Options don't: half of them may be one tenant's.
+// DefaultConcurrency is the default limit on concurrent checks. One tenant can use at most half of
+// it.
 const DefaultConcurrency = 1024
 
 const (
-	// suspectWithin is the time in which a suspected address that refuses becomes Unhealthy, and
-	// quickGap the longest time between two of those checks.
+	// After Suspect, a target that refuses connections becomes Unhealthy within suspectWindow. Its
+	// rechecks are at most maxRecheckInterval apart.
 	suspectWithin = 200 * time.Millisecond
 	quickGap      = 50 * time.Millisecond
-	// firstHold is how long after a check that succeeded under suspicion the next suspicion has to wait; it doubles each time.
+	// initialCooldown is the minimum delay before Suspect rechecks a target that just passed a
+	// recheck. It doubles with each false alarm.
 	firstHold = 100 * time.Millisecond
-	// together is how much too early a check may begin beside others: each time that the process wakes up costs.
+	// batchWindow is how early a check may start in order to share a timer wakeup with other checks.
 	together = 50 * time.Millisecond
 )
 
-// Options of a Checker.
+// Options configures a Checker.
 type Options struct {
 	Logger *slog.Logger
-	// Registerer gets the metrics; nil: nobody does.
+	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
-	// Concurrency bounds the checks in flight; 0: DefaultConcurrency.
+	// Concurrency limits the number of concurrent checks. It defaults to DefaultConcurrency.
 	Concurrency int
 }
 
-// Detail is what is known of one probe, for reports.
+// Detail is the current state of a probe, for use in reports.
 type Detail struct {
 	Verdict lb.Verdict
-	// Since is when the verdict came to be.
+	// Since is when Status last changed.
 	Since time.Time
-	// Checked is when the last check ended; zero before the first.
+	// Checked is when the last check finished, or zero if none has.
 	Checked time.Time
-	// Err is why the last check failed; nil if it succeeded or none has ended.
+	// Err is the error of the last check. It is nil if that check passed or none has finished.
 	Err error
 }
 
-// Checker checks the probes that it is told to. All methods may be called at any time from any goroutine.
+// Checker runs a set of probes periodically. It is safe for concurrent use.
 type Checker struct {
 	log     *slog.Logger
 	metrics *metrics
-	// ask makes one check.
+	// probe runs one check. Tests replace it.
 	ask     func(lb.Probe) error
 	changed chan struct{}
-	// work goes to a worker that waits for some.
+	// work passes a check to an idle worker.
 	work chan *state
 
 	mu       sync.Mutex
@@ -65,27 +67,30 @@ type Checker struct {
 	byTarget map[netip.Addr]map[*state]struct{}
 	due      pile[*state]
 	places   places
-	rounds   uint64 // of SetProbes
+	rounds   uint64 // incremented by each SetProbes call
 	timer    *time.Timer
 	verdicts snapshot
 }
 
-// state is one probe.
+// state is the schedule and latest result of one probe.
 type state struct {
 	lb.Probe
 	Detail
-	// next is when it is due, at its place among those that are not yet, or that wait; -1 while it is checked.
+	// next is when the next check is due. index is the position in Checker.due or in the limiter's
+	// queue, or -1 while the check runs.
 	next time.Time
 	at   int
-	// wanted is the last round of SetProbes that had it, and by is for whom it was then; of is where it counts.
+	// generation identifies the last SetProbes call that included this probe, and owner is the tenant
+	// that the call charged it to. address is its entry in the limiter.
 	wanted         uint64
 	by             lb.TenantID
 	of             *address
 	waits, running bool
-	// passed and failed are the streaks.
+	// passed and failed count consecutive results.
 	passed, failed int
 	started        time.Time
-	// suspect checks in quick succession; again asks for another check although one is running.
+	// suspect enables fast retries after a failure. recheck requests another check after the running
+	// one.
 	suspect, again bool
 	hold           time.Duration
 	removed        bool
@@ -123,10 +128,9 @@ func newChecker(o Options, ask func(lb.Probe) error) *Checker {
 	return c
 }
 
-// SetProbes says what to check from now on, for whom. Probes that were checked
-// already go on undisturbed, new ones are checked at once, others are forgotten.
-// Probes of CheckNone are passed over. What several tenants want is checked once, and
-// counts for the one that wants the fewest.
+// SetProbes replaces the set of probes. Existing probes keep their state and schedule, and new
+// probes run immediately. Probes of kind CheckNone are ignored. A probe that several tenants share
+// runs once and counts against the tenant with the fewest probes.
 func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 	now := time.Now()
 	c.mu.Lock()
@@ -192,8 +196,8 @@ func (c *Checker) remove(s *state) {
 	}
 }
 
-// Suspect says that a connection to address was refused or timed out: all
-// probes of it are checked at once. It returns at once.
+// Suspect reports a failed connection to address and schedules an early check of all its probes. It
+// does not wait for the checks.
 func (c *Checker) Suspect(address netip.Addr) {
 	now := time.Now()
 	c.mu.Lock()
@@ -207,7 +211,7 @@ func (c *Checker) Suspect(address netip.Addr) {
 		}
 		s.suspect = true
 		if s.running {
-			s.again = true // The check that is running may have begun before.
+			s.again = true // The running check may have started before the failure.
 		}
 		if s.running || s.waits {
 			continue
@@ -224,18 +228,19 @@ func (c *Checker) Suspect(address netip.Addr) {
 	c.dispatch(now, 0)
 }
 
-// Verdicts returns what is known now. It is never changed afterwards, and what
-// stays the same is shared between one call's and the next's.
+// Statuses returns an immutable snapshot of all health statuses. Successive snapshots share the
+// maps that did not change.
 func (c *Checker) Verdicts() lb.Health {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.verdicts.get()
 }
 
-// Changed receives a value when Verdicts has something new to say. It has a buffer of one: values coalesce, none is lost.
+// Changed returns a channel that is signaled when a check changes a health status. Signals are
+// coalesced.
 func (c *Checker) Changed() <-chan struct{} { return c.changed }
 
-// Detail says more about one probe; false if it isn't checked.
+// Detail returns the state of a probe, or false if the probe is not registered.
 func (c *Checker) Detail(p lb.Probe) (Detail, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -246,7 +251,8 @@ func (c *Checker) Detail(p lb.Probe) (Detail, bool) {
 	return s.Detail, true
 }
 
-// Close stops checking. Checks in flight end within their timeout, unheard.
+// Close stops the Checker. Running checks finish within their timeout, and their results are
+// discarded.
 func (c *Checker) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,8 +270,8 @@ func (c *Checker) wake() {
 	c.dispatch(now, together)
 }
 
-// dispatch starts the checks that are due, or will be so soon, as far as there are places, and has itself
-// called when the next one is due. c.mu is held.
+// dispatch starts the checks that are due within window, as far as the concurrency limit allows,
+// and sets the timer for the next one. The caller must hold c.mu.
 func (c *Checker) dispatch(now time.Time, soon time.Duration) {
 	if c.closed {
 		return
@@ -295,8 +301,8 @@ func (c *Checker) start(s *state, now time.Time) {
 	}
 }
 
-// worker makes one check after the other: a new goroutine for each would cost as much as its system calls, for its
-// stack has to grow.
+// worker runs checks until the Checker is closed. Workers are reused because growing the stack of a
+// new goroutine costs as much as the check's system calls.
 func (c *Checker) worker(s *state) {
 	for ok := true; ok; s, ok = <-c.work {
 		c.check(s)
@@ -316,7 +322,7 @@ func (c *Checker) check(s *state) {
 	c.dispatch(now, 0)
 }
 
-// settle takes the result of a check of s into account.
+// recordResult updates the status of s and the time of its next check.
 func (c *Checker) settle(s *state, err error, now time.Time) {
 	c.metrics.count(s.Check.Kind, err)
 	s.Checked, s.Err = now, err
@@ -336,7 +342,7 @@ func (c *Checker) settle(s *state, err error, now time.Time) {
 	if verdict == s.Verdict {
 		return
 	}
-	c.log.Debug("verdict changed", "address", s.Address, "check", s.Check.String(), "verdict", verdict, "before", s.Verdict, "err", err)
+	c.log.Debug("health status changed", "address", s.Address, "check", s.Check.String(), "status", verdict, "previous", s.Verdict, "err", err)
 	s.Verdict, s.Since = verdict, now
 	c.verdicts.set(s.Probe, verdict)
 	select {
@@ -345,7 +351,7 @@ func (c *Checker) settle(s *state, err error, now time.Time) {
 	}
 }
 
-// pause is the time until the next check, after one with this result that took so long.
+// nextDelay returns the delay until the next check, given the result and duration of the last one.
 func (s *state) pause(err error, verdict lb.Verdict, took time.Duration) time.Duration {
 	switch {
 	case err != nil && s.suspect && verdict != lb.Unhealthy:
@@ -360,16 +366,17 @@ func (s *state) pause(err error, verdict lb.Verdict, took time.Duration) time.Du
 	if s.again {
 		return s.hold
 	}
-	// Probes that began together drift apart.
+	// Jitter spreads out probes that were added at the same time.
 	every := backoff.Jitter(s.Check.Interval, 0.9, 1.1)
 	if err != nil && verdict != lb.Unhealthy {
-		return max(every-took, min(every, quickGap)) // one that hung is asked again as soon as one that refused
+		return max(every-took, min(every, quickGap)) // Subtract the check's duration so that a timeout does not delay the retry.
 	}
 	return every
 }
 
-// early is how much before it is due a check may begin: a twentieth of its interval at most, and not where it is
-// suspected, for failures in a row must not be of one moment.
+// allowedLead returns how early the check may start: at most limit and 5% of its interval. Rechecks
+// of a suspected target never start early, so that one brief glitch cannot cause consecutive
+// failures.
 func (s *state) early(most time.Duration) time.Duration {
 	if s.suspect {
 		return 0

@@ -22,7 +22,7 @@ var (
 	errDown = errors.New("down")
 )
 
-// world is a network in which addresses are down, or silent, or answer after a while.
+// fakeNetwork simulates targets that are down, unresponsive or slow.
 type world struct {
 	mu       sync.Mutex
 	down     map[netip.Addr]bool
@@ -55,7 +55,7 @@ func (w *world) ask(p lb.Probe) error {
 	return nil
 }
 
-// most is how many checks were in flight at once.
+// maxInFlight returns the peak number of concurrent checks.
 func (w *world) most() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -74,12 +74,12 @@ func (w *world) count(p lb.Probe) int {
 	return w.asked[p]
 }
 
-// story runs f with a Checker in a bubble in which time costs nothing.
+// withChecker runs f with a Checker, a fake network and a fake clock.
 func story(t *testing.T, o Options, f func(t *testing.T, c *Checker, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{down: map[netip.Addr]bool{}, asked: map[lb.Probe]int{}}
 		c := newChecker(o, w.ask)
-		defer pass(2 * time.Minute) // in which checks in flight end
+		defer pass(2 * time.Minute) // Let running checks finish.
 		defer c.Close()
 		f(t, c, w)
 	})
@@ -91,13 +91,12 @@ func (w *world) hang(a netip.Addr, hangs bool) {
 	w.silent = func(o netip.Addr) bool { return hangs && o == a }
 }
 
-// pass lets time go by, and what is due at its end happen.
+// advance moves the fake clock forward and waits for the work that became due.
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// set is of these probes.
 func set(probes ...lb.Probe) map[lb.Probe]struct{} {
 	out := map[lb.Probe]struct{}{}
 	for _, p := range probes {
@@ -106,7 +105,7 @@ func set(probes ...lb.Probe) map[lb.Probe]struct{} {
 	return out
 }
 
-// shop is a tenant that wants these probes.
+// singleTenant assigns all probes to one tenant.
 func shop(probes ...lb.Probe) map[lb.TenantID]map[lb.Probe]struct{} {
 	return map[lb.TenantID]map[lb.Probe]struct{}{"shop": set(probes...)}
 }
@@ -142,7 +141,7 @@ func TestFallAndRiseTakeTheirIntervals(t *testing.T) {
 		want(t, c, p1, lb.Unhealthy)
 		d, _ := c.Detail(p1)
 		if d.Err != errDown || d.Since.IsZero() || d.Checked.Before(d.Since) {
-			t.Errorf("detail %+v", d)
+			t.Errorf("got detail %+v, want errDown and valid timestamps", d)
 		}
 		w.set(a1, false)
 		pass(2200 * time.Millisecond)
@@ -150,7 +149,7 @@ func TestFallAndRiseTakeTheirIntervals(t *testing.T) {
 		pass(2200 * time.Millisecond)
 		want(t, c, p1, lb.Healthy)
 		if d, _ := c.Detail(p1); d.Err != nil {
-			t.Errorf("detail %+v", d)
+			t.Errorf("got detail %+v, want no error", d)
 		}
 	})
 }
@@ -172,7 +171,7 @@ func TestOneFailureAmongSuccessesIsNothing(t *testing.T) {
 	})
 }
 
-// A member that hangs is asked again as soon after it as one that refuses at once: what its check waits for it isn't waited for twice.
+// The time that a check spends waiting for its timeout counts toward the interval until the retry.
 func TestSilentAddressIsAskedAgainWithinTheInterval(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Second, 3 * time.Second} {
 		story(t, Options{}, func(t *testing.T, c *Checker, w *world) {
@@ -229,7 +228,7 @@ func TestSuspicionDuringACheckAsksAgain(t *testing.T) {
 		w.takes = 100 * time.Millisecond
 		c.SetProbes(shop(p1))
 		pass(50 * time.Millisecond)
-		c.Suspect(a1) // The answer that is on its way may be older.
+		c.Suspect(a1) // The running check may predate the failure.
 		pass(60 * time.Millisecond)
 		want(t, c, p1, lb.Healthy)
 		w.set(a1, true)
@@ -243,12 +242,12 @@ func TestFalseSuspicionsDontMakeAStorm(t *testing.T) {
 		c.SetProbes(shop(p1))
 		pass(time.Second)
 		before := w.count(p1)
-		for range 10_000 { // ten seconds, a thousand suspicions each
+		for range 10_000 { // 1,000 calls per second for 10 seconds
 			c.Suspect(a1)
 			pass(time.Millisecond)
 		}
 		if n := w.count(p1) - before; n > 12 {
-			t.Errorf("%d checks in 10 s, at an interval of 2 s", n)
+			t.Errorf("got %d checks in 10s with a 2s interval, want at most 12", n)
 		}
 		want(t, c, p1, lb.Healthy)
 		pass(10 * time.Second)
@@ -268,18 +267,18 @@ func TestProbesThatStayGoOnUndisturbed(t *testing.T) {
 			synctest.Wait()
 		}
 		if n := w.count(p1); n != 1 {
-			t.Errorf("asked %d times, want once", n)
+			t.Errorf("got %d checks, want 1", n)
 		}
 		want(t, c, p2, lb.Unchecked)
 		if _, ok := c.Detail(p2); ok {
-			t.Error("a forgotten probe has details")
+			t.Error("Detail found a removed probe")
 		}
 		pass(10 * time.Second)
 		if n := w.count(p2); n != 1 {
-			t.Errorf("a forgotten probe was asked %d times", n)
+			t.Errorf("got %d checks of the removed probe, want 1", n)
 		}
 		if n := w.count(p1); n < 5 || n > 7 {
-			t.Errorf("asked %d times in 10 s", n)
+			t.Errorf("got %d checks in 10s, want 5 to 7", n)
 		}
 	})
 }
@@ -292,7 +291,7 @@ func TestAResultThatComesAfterItsProbeWentIsDropped(t *testing.T) {
 		c.SetProbes(nil)
 		pass(time.Second)
 		if h := c.Verdicts(); len(h) != 0 {
-			t.Errorf("got %v", h)
+			t.Errorf("got statuses %v, want none", h)
 		}
 	})
 }
@@ -306,7 +305,7 @@ func TestVerdictsAreSharedAndNeverChange(t *testing.T) {
 		<-c.Changed()
 		before := c.Verdicts()
 		if same := c.Verdicts(); fmt.Sprintf("%p", same) != fmt.Sprintf("%p", before) {
-			t.Error("nothing changed, and yet it is another map")
+			t.Error("Statuses returned a new map although nothing changed")
 		}
 		c.SetProbes(shop(p1, p2))
 		w.set(a1, true)
@@ -315,10 +314,10 @@ func TestVerdictsAreSharedAndNeverChange(t *testing.T) {
 		<-c.Changed()
 		after := c.Verdicts()
 		if before[check][a1] != lb.Healthy || len(before) != 2 {
-			t.Errorf("what was given out has changed: %v", before)
+			t.Errorf("an earlier snapshot was modified: %v", before)
 		}
 		if after[check][a1] != lb.Unhealthy || after[check][a2] != lb.Healthy || len(after) != 1 {
-			t.Errorf("got %v", after)
+			t.Errorf("got %v, want a1 Unhealthy and a2 Healthy under a single check", after)
 		}
 	})
 }
@@ -332,7 +331,7 @@ func TestCloseEndsChecking(t *testing.T) {
 		c.SetProbes(shop(p2))
 		pass(time.Hour)
 		if w.count(p1) != 1 || w.count(p2) != 0 {
-			t.Errorf("asked %v after Close", w.asked)
+			t.Errorf("got check counts %v, want no checks after Close", w.asked)
 		}
 	})
 }

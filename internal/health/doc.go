@@ -1,33 +1,24 @@
-// Package health turns lb.Probes into lb.Verdicts: it connects to each address,
-// or asks it a question over HTTP or HTTPS, again and again, and remembers the
-// answers.
+// Package health runs periodic TCP, HTTP and HTTPS health checks against targets.
 //
-//	SetProbes ─▶ heap of due times ─▶ one goroutine a check ─▶ streaks ─▶ Verdicts
-//	                  ▲            (as far as there are places)
-//	Suspect ──────────┘
+//	SetProbes ─▶ schedule ─▶ concurrency limiter ─▶ workers ─▶ Statuses
+//	                ▲
+//	Suspect ────────┘
 //
-// How a verdict comes about:
+// A new probe is Unchecked. It runs immediately and is retried quickly while it fails. Its first
+// success makes it Healthy. Fall consecutive failures make a probe Unhealthy, and Rise consecutive
+// successes make it Healthy again.
 //
-//   - Until its first success, or Fall failures in a row, a probe is Unchecked. The
-//     first success makes it Healthy. It is checked at once, and while it fails in
-//     quick succession.
-//   - Fall failures in a row make it Unhealthy, Rise successes in a row Healthy.
-//   - Suspect (a user's connection was refused or timed out) checks all probes of
-//     the address at once and in quick succession until Fall failures are together or
-//     one check succeeds: a dead host is out in about a tenth of a second, whatever the
-//     interval. A probe that succeeds under suspicion is left alone for longer
-//     and longer, up to its interval, so that no client can provoke a storm.
+// The data plane calls Suspect when a connection to a target fails. All probes of that address then
+// run in quick succession until they succeed or become Unhealthy, so a target that refuses
+// connections is detected in about 100 ms regardless of the interval. False alarms cause
+// exponential backoff, up to the interval, so that clients cannot trigger a flood of checks.
 //
-// What one tenant's checks cost, others don't pay: the checks in flight are bounded in all, by tenant and by address, so
-// that whoever has few finds a place, however many targets of others are silent. Whose checks wait, and for how long, is in the
-// metrics. At rest nothing waits.
+// Concurrency is limited globally, per tenant and per address, so one tenant's unresponsive targets
+// do not delay the checks of other tenants. Metrics report queued and delayed checks. Checks that
+// are due at nearly the same time start together, because waking the process costs as much as a
+// check.
 //
-// A check of a port that gets PROXY headers begins with one that names nobody: UNKNOWN
-// in version 1, LOCAL in version 2.
-//
-// Checks that are due within a moment begin together, by goroutines that wait for them: at rest, waking up would cost as
-// much as checking.
-//
-// Each check has a connection of its own, closed with a reset so that neither
-// side keeps anything of it.
+// Each check uses a new connection and closes it with a reset to avoid TIME_WAIT. If the port
+// expects the PROXY protocol, the check sends a header without a client address: UNKNOWN in version
+// 1, LOCAL in version 2.
 package health

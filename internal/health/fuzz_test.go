@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// member answers with what it was given, and keeps what it was asked.
+// fakeTarget records the request and returns a fixed response.
 type member struct {
 	asked  bytes.Buffer
 	answer io.Reader
@@ -21,7 +21,7 @@ type member struct {
 func (m *member) Write(b []byte) (int, error) { return m.asked.Write(b) }
 func (m *member) Read(b []byte) (int, error)  { return m.answer.Read(b) }
 
-// Whatever a member answers: it is healthy only where Go's own reader finds an answer whose status says so.
+// FuzzAnswer checks that a response passes only if net/http also parses an accepted status from it.
 func FuzzAnswer(f *testing.F) {
 	for _, answer := range []string{
 		"", "HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.0 302\n", "HTTP/1.1 404 Not Found\r\n\r\n", "HTTP/1.1 +200 OK\r\n\r\n", "HTTP/1.1  200 OK\r\n",
@@ -35,22 +35,22 @@ func FuzzAnswer(f *testing.F) {
 			return
 		}
 		line, _, _ := bytes.Cut(answer, []byte("\n"))
-		// The words behind the status don't matter, and may be cut.
+		// The reason phrase is ignored and may be truncated.
 		words := strings.Fields(string(line))
 		if len(words) < 2 {
-			t.Fatalf("healthy by the answer %q", answer)
+			t.Fatalf("check passed with malformed response %q", answer)
 		}
 		r, err := http.ReadResponse(bufio.NewReader(strings.NewReader("HTTP/1.1 "+words[1]+" \r\n\r\n")), nil)
 		if err != nil {
-			t.Fatalf("healthy by the answer %q: %v", answer, err)
+			t.Fatalf("check passed with malformed response %q: %v", answer, err)
 		}
 		if (r.StatusCode < 200 || r.StatusCode > 399) && !slices.Contains(strings.Split(alive, ","), words[1]) {
-			t.Fatalf("healthy by status %d, and alive are %q", r.StatusCode, alive)
+			t.Fatalf("check passed with status %d, want 200-399 or one of %q", r.StatusCode, alive)
 		}
 	})
 }
 
-// Whatever path a check names: what goes out is one request for it, or nothing.
+// FuzzPath checks that any path produces either exactly one request for that path or none.
 func FuzzPath(f *testing.F) {
 	for _, path := range []string{"", "/", "/healthz?x=y#z", "healthz", "/a b", "/a\r\nX: y", "/ä", "/\x7f", "//x", "/%zz", "/\u2028", "*"} {
 		f.Add(path)
@@ -61,7 +61,7 @@ func FuzzPath(f *testing.F) {
 		asked := m.asked.String()
 		if err != nil {
 			if asked != "" {
-				t.Fatalf("%v, and it asked %q", err, asked)
+				t.Fatalf("got error %v, but request %q was sent", err, asked)
 			}
 			return
 		}
@@ -71,7 +71,7 @@ func FuzzPath(f *testing.F) {
 			want = "/"
 		}
 		if line != "GET "+want+" HTTP/1.1" || strings.Count(rest, "\r\n\r\n") != 1 || !strings.HasSuffix(rest, "\r\n\r\n") || strings.ContainsAny(line, "\r\n") {
-			t.Fatalf("path %q makes the request %q", path, asked)
+			t.Fatalf("path %q produced malformed request %q", path, asked)
 		}
 	})
 }

@@ -16,19 +16,19 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		checks: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_checks_total",
-			Help: "Health checks made, by kind and result (ok, failed).",
+			Help: "Health checks performed, by kind and result (ok, failed).",
 		}, []string{"kind", "result"}),
 		probes: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_proxy_probes",
-			Help: "Probes (address, port, kind) that are checked.",
+			Help: "Distinct health probes (address, port and kind) currently configured.",
 		}),
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_proxy_checks_waiting",
-			Help: "Health checks that are due and wait for others to end, most likely the tenant's own.",
+			Help: "Health checks that are due but queued because of the concurrency limit.",
 		}, []string{"tenant"}),
 		late: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_checks_late_total",
-			Help: "Health checks that waited for others to end, for longer than their interval.",
+			Help: "Health checks that the concurrency limit delayed by more than their interval.",
 		}, []string{"tenant"}),
 	}
 	if r != nil {

@@ -7,8 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// snapshot holds verdicts as an immutable lb.Health and what has changed
-// since it was last asked for: many changes at once cost one copy.
+// snapshot holds an immutable lb.Health and the changes since it was last read, so that a batch of
+// changes needs only one copy.
 type snapshot struct {
 	health  lb.Health
 	pending map[lb.Check]map[netip.Addr]lb.Verdict

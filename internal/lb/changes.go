@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Changes is the difference of two Programs, sorted, so that a data plane does
-// work in proportion to what changed. Old is nil for what is new, New for what is gone.
+// Changes is the sorted difference between two Configs. It lets a data plane apply updates
+// incrementally. In each change, Old is nil for an added object and New is nil for a removed one.
 type Changes struct {
 	Listeners []ListenerChange
 	Frontends []FrontendChange
@@ -15,12 +15,12 @@ type Changes struct {
 	Health    []HealthChange
 }
 
-// Empty says that the two Programs serve the same.
+// Empty reports whether there are no changes.
 func (c *Changes) Empty() bool {
 	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health) == 0
 }
 
-// String counts what changed, kind by kind; it is empty where nothing did.
+// String returns the number of changes of each kind, or "" if there are none.
 func (c *Changes) String() string {
 	var words []string
 	for _, part := range []struct {
@@ -28,7 +28,7 @@ func (c *Changes) String() string {
 		what string
 	}{
 		{len(c.Listeners), "listeners"}, {len(c.Frontends), "frontends"}, {len(c.Pools), "pools"},
-		{len(c.Groups), "groups"}, {len(c.Health), "verdicts"},
+		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"},
 	} {
 		if part.n > 0 {
 			words = append(words, fmt.Sprintf("%d %s", part.n, part.what))
@@ -37,26 +37,26 @@ func (c *Changes) String() string {
 	return strings.Join(words, ", ")
 }
 
-// ListenerChange is a socket that is new, gone, or shared by others.
+// ListenerChange describes a listener that was added or removed, or whose frontends changed.
 type ListenerChange struct {
 	Socket   Socket
 	Old, New *Listener
 }
 
-// FrontendChange is a frontend that is new, gone or different.
+// FrontendChange describes an added, removed or updated frontend.
 type FrontendChange struct {
 	ID       FrontendID
 	Old, New *Frontend
 }
 
-// PoolChange is a pool that is new, gone or different.
+// PoolChange describes an added, removed or updated pool.
 type PoolChange struct {
 	Tenant   TenantID
 	ID       PoolID
 	Old, New *Pool
 }
 
-// GroupChange is a group that is new, gone or different, with the members that differ.
+// GroupChange describes an added, removed or updated group and its changed targets.
 type GroupChange struct {
 	Tenant   TenantID
 	ID       GroupID
@@ -64,13 +64,13 @@ type GroupChange struct {
 	Members  []MemberChange
 }
 
-// MemberChange is a member that is new, gone or different.
+// TargetChange describes an added, removed or updated target.
 type MemberChange struct {
 	Key      MemberKey
 	Old, New *Member
 }
 
-// HealthChange is another verdict on a member's address.
+// HealthChange describes a change in the health status of a probe.
 type HealthChange struct {
 	Probe    Probe
 	Old, New Verdict

@@ -27,7 +27,7 @@ func (f FrontendID) Compare(o FrontendID) int {
 	return f.Socket().Compare(o.Socket())
 }
 
-// Compare orders MemberKeys by UID, then address.
+// Compare orders TargetKeys by UID, then address.
 func (k MemberKey) Compare(o MemberKey) int {
 	if c := strings.Compare(k.UID, o.UID); c != 0 {
 		return c
@@ -43,7 +43,7 @@ func (p Probe) Compare(o Probe) int {
 	return p.Check.Compare(o.Check)
 }
 
-// Compare orders Checks by their fields, as they stand.
+// Compare orders Checks field by field.
 func (c Check) Compare(o Check) int {
 	return cmp.Or(
 		strings.Compare(string(c.Kind), string(o.Kind)),
@@ -69,7 +69,7 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// Compare orders Absents by group, then UID, then the rest.
+// Compare orders UnresolvedTargets by TargetGroup, then UID, then the remaining fields.
 func (a Absent) Compare(o Absent) int {
 	return cmp.Or(
 		strings.Compare(a.TargetGroup, o.TargetGroup),

@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// Diff says what is to be done to serve next where old is served. Either may
-// be nil, which serves nothing. What both share by pointer is not looked into,
-// so that the cost follows what changed. Problems are not served: they are not
+// Diff returns the changes from old to next. A nil Config is treated as empty. Values shared by
+// pointer are skipped, so the cost is proportional to the size of the change. Problems are not
 // compared.
 func Diff(old, next *Program) Changes {
 	var c Changes
@@ -89,7 +88,7 @@ func diffListeners(old, next []Listener) []ListenerChange {
 	if sameSlice(old, next) {
 		return nil
 	}
-	// What both share at either end, which most often is nearly all, is compared by pointer.
+	// Skip the common prefix and suffix, usually almost everything, with a cheap pointer comparison.
 	for len(old) > 0 && len(next) > 0 && old[0].shared(&next[0]) {
 		old, next = old[1:], next[1:]
 	}
@@ -107,7 +106,7 @@ func diffListeners(old, next []Listener) []ListenerChange {
 	return out
 }
 
-// shared says that both are copies of one. It may miss equal ones.
+// isCopyOf reports whether l is a shallow copy of o. It may return false for equal Listeners.
 func (l *Listener) shared(o *Listener) bool {
 	return l.Socket == o.Socket && sameSlice(l.Frontends, o.Frontends)
 }
@@ -164,7 +163,7 @@ func diffHealth(old, next Health) []HealthChange {
 	return out
 }
 
-// diffMaps visits what differs by pointer.
+// diffMaps calls visit for each key whose pointers differ between the maps.
 func diffMaps[K comparable, V any](old, next map[K]*V, visit func(k K, o, n *V)) {
 	if sameMap(old, next) {
 		return
@@ -189,7 +188,7 @@ func diffMaps[K comparable, V any](old, next map[K]*V, visit func(k K, o, n *V))
 	}
 }
 
-// sameMap says that both are the very same map. It may miss equal ones.
+// sameMap reports whether a and b are the same map or both empty. It does not compare contents.
 func sameMap[M ~map[K]V, K comparable, V any](a, b M) bool {
 	if len(a) != len(b) {
 		return false
@@ -197,7 +196,8 @@ func sameMap[M ~map[K]V, K comparable, V any](a, b M) bool {
 	return len(a) == 0 || reflect.ValueOf(a).UnsafePointer() == reflect.ValueOf(b).UnsafePointer()
 }
 
-// merge visits each element of two sorted slices, those that compare as equal together.
+// merge walks two sorted slices and calls visit for each pair of matching elements. An element
+// without a match is paired with nil.
 func merge[T any](old, next []*T, compare func(a, b *T) int, visit func(o, n *T)) {
 	for len(old) > 0 || len(next) > 0 {
 		switch c := order(len(old), len(next), func() int { return compare(old[0], next[0]) }); {
@@ -241,8 +241,8 @@ func order(old, next int, compare func() int) int {
 	return compare()
 }
 
-// ApplyTo is old with the Changes made: what Diff compared, without Problems.
-// It changes nothing in old.
+// ApplyTo returns a copy of old with the changes applied. Like Diff, it does not handle Problems.
+// It does not modify old.
 func (c *Changes) ApplyTo(old *Program) *Program {
 	next := &Program{Tenants: map[TenantID]*Snapshot{}}
 	if old != nil {
@@ -307,7 +307,8 @@ func (c *Changes) ApplyTo(old *Program) *Program {
 	return next
 }
 
-// put replaces, inserts or, with nil, removes the element that compares as 0.
+// put inserts or replaces the element of the sorted slice s for which compare returns 0. If v is
+// nil, put removes that element.
 func put[T any](s []T, v *T, compare func(T) int) []T {
 	i, found := slices.BinarySearchFunc(s, struct{}{}, func(e T, _ struct{}) int { return compare(e) })
 	switch {

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// served is what a Program serves, as plain values without pointers.
+// flatConfig is a Config without pointers, for comparing and printing.
 type served struct {
 	Listeners []Listener
 	Frontends map[FrontendID]Frontend
@@ -55,13 +55,13 @@ func TestApplyingTheDiffToTheOldGivesTheNew(t *testing.T) {
 			t.Fatalf("got %+v\nwant %+v", servedBy(got), want)
 		}
 		if !reflect.DeepEqual(servedBy(old), before) {
-			t.Fatal("the old Program was changed")
+			t.Fatal("ApplyTo modified the old Config")
 		}
 		if again := Diff(got, next); !again.Empty() {
-			t.Fatalf("not equal afterwards: %+v", again)
+			t.Fatalf("got diff %+v after ApplyTo, want none", again)
 		}
 		if c.Empty() != reflect.DeepEqual(before, servedBy(next)) {
-			t.Fatalf("Empty is %v", c.Empty())
+			t.Fatalf("Empty() = %v, which disagrees with a deep comparison", c.Empty())
 		}
 	})
 }
@@ -72,21 +72,21 @@ func TestDiffIsSortedAndNamesWhatChanged(t *testing.T) {
 		if !slices.IsSortedFunc(c.Frontends, func(a, b FrontendChange) int { return a.ID.Compare(b.ID) }) ||
 			!slices.IsSortedFunc(c.Listeners, func(a, b ListenerChange) int { return a.Socket.Compare(b.Socket) }) ||
 			!slices.IsSortedFunc(c.Health, func(a, b HealthChange) int { return a.Probe.Compare(b.Probe) }) {
-			t.Fatalf("not sorted: %+v", c)
+			t.Fatalf("changes are not sorted: %+v", c)
 		}
 		for _, g := range c.Groups {
 			if g.Old != nil && g.New != nil && len(g.Members) == 0 {
-				t.Fatalf("group %s changed without a member: %+v", g.ID, g)
+				t.Fatalf("diff lists group %s without a target change: %+v", g.ID, g)
 			}
 			for _, m := range g.Members {
 				if m.Old != nil && m.New != nil && *m.Old == *m.New {
-					t.Fatalf("member %v did not change", m.Key)
+					t.Fatalf("diff lists unchanged target %v", m.Key)
 				}
 			}
 		}
 		for _, h := range c.Health {
 			if h.Old == h.New {
-				t.Fatalf("verdict did not change: %+v", h)
+				t.Fatalf("diff lists an unchanged health status: %+v", h)
 			}
 		}
 	})
@@ -96,15 +96,15 @@ func TestDiffOfNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := drawProgram(t)
 		if c := Diff(p, p); !c.Empty() {
-			t.Fatalf("%+v", c)
+			t.Fatalf("Diff(p, p) = %+v, want no changes", c)
 		}
 		made := Diff(nil, p)
 		if got := made.ApplyTo(nil); !reflect.DeepEqual(servedBy(got), servedBy(p)) {
-			t.Fatalf("from nothing: %+v", servedBy(got))
+			t.Fatalf("applying Diff(nil, p): got %+v, want p", servedBy(got))
 		}
 		gone := Diff(p, nil)
 		if got := gone.ApplyTo(p); !reflect.DeepEqual(servedBy(got), servedBy(&Program{})) {
-			t.Fatalf("to nothing: %+v", servedBy(got))
+			t.Fatalf("applying Diff(p, nil): got %+v, want an empty Config", servedBy(got))
 		}
 	})
 }
@@ -118,14 +118,14 @@ func TestDiffSkipsWhatIsShared(t *testing.T) {
 	next.Tenants["t"] = &s
 	c := Diff(p, &next)
 	if len(c.Groups) != 1 || len(c.Frontends)+len(c.Pools)+len(c.Listeners) != 0 {
-		t.Fatalf("%+v", c)
+		t.Fatalf("got %+v, want only one group change", c)
 	}
 	if n := testing.AllocsPerRun(10, func() { Diff(p, &next) }); n > 20 {
-		t.Fatalf("%v allocations for one group's change over 10,000 frontends", n)
+		t.Fatalf("got %v allocations for one group change with 10,000 frontends, want at most 20", n)
 	}
 }
 
-// bigProgram has n frontends of one tenant over one group.
+// largeConfig returns a Config with one tenant whose n frontends share a group.
 func bigProgram(n int) (*Program, *Snapshot) {
 	s := &Snapshot{Pools: map[PoolID]*Pool{}, Groups: map[GroupID]*Group{"nodes": {ID: "nodes"}}}
 	p := &Program{Tenants: map[TenantID]*Snapshot{"t": s}}
@@ -141,7 +141,7 @@ func bigProgram(n int) (*Program, *Snapshot) {
 	return p, s
 }
 
-// BenchmarkDiff compares Programs of 10,000 frontends that share all pointers but one.
+// BenchmarkDiff compares two Configs that differ in one of 10,000 frontends.
 func BenchmarkDiff(b *testing.B) {
 	p, s := bigProgram(10000)
 	changed := *s

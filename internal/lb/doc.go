@@ -1,19 +1,18 @@
-// Package lb is the model: what one proxy serves, as plain values.
+// Package lb models the configuration of one proxy as plain values.
 //
-// A Program holds one Snapshot for each tenant; a Snapshot holds Frontends,
-// which point to Pools, which point to Groups of Members:
+// A Config holds one Snapshot per tenant. In a Snapshot, Frontends refer to Pools, and Pools refer
+// to Groups of Targets:
 //
-//	Program ── Snapshot (one a namespace)
-//	             Frontend  address:protocol:port ─┐
-//	             Pool      target port, check  ◀──┘─┐
-//	             Group     members, no port    ◀────┘
+//	Config ── Snapshot (one per namespace)
+//	            Frontend  address:protocol:port ─┐
+//	            Pool      target port, check  ◀──┘─┐
+//	            Group     targets, no port    ◀────┘
 //
-// A Group has no port, so that a thousand Frontends over one node set share
-// it, and a node's change is one Member's change whatever their number.
+// A Group has no port, so all Frontends for the same nodes share it. A node change then updates one
+// Target, regardless of the number of Frontends.
 //
-// Values are immutable once they are part of a Program: they are shared by
-// pointer between Programs and goroutines, and compared by value. Whoever wants
-// another value makes a new one.
+// Values must not be modified once they are part of a Config. They are shared by pointer between
+// Configs and goroutines, and compared by value.
 //
-// The package imports the standard library only; hack/lint holds it to that.
+// The package imports only the standard library.
 package lb

@@ -1,11 +1,12 @@
 package lb
 
-// Eligible returns the members of g that may get new connections of p now, in
-// g's order. Draining members never do. Members of weight 0 don't, but while all
-// that are not draining weigh 0. Of the rest, those that p's check finds
-// Unhealthy don't, but while it finds all of them so and p fails open. Those that
-// are left outside of p's zone don't while one is left inside; a pool that fails
-// open looks at no zone.
+// Eligible returns the targets of g that may receive new connections for p, in the order of g. It
+// applies these filters in turn:
+//   - Draining targets are excluded.
+//   - Targets with weight 0 are excluded, unless all remaining targets have weight 0.
+//   - Unhealthy targets are excluded. If none would remain and p.FailOpen is set, they are all
+//     returned, regardless of zone.
+//   - Targets outside p.Zone are excluded if any target in that zone remains.
 func Eligible(g *Group, p *Pool, h Health) []Member {
 	weigh := false
 	for i := range g.Members {

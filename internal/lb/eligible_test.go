@@ -30,20 +30,20 @@ func TestEligible(t *testing.T) {
 		health  Health
 		want    []netip.Addr
 	}{
-		"all":                                     {[]Member{serving(a, 1), serving(b, 1)}, check, true, nil, []netip.Addr{a, b}},
-		"none":                                    {nil, check, true, nil, nil},
-		"unhealthy is left out":                   {[]Member{serving(a, 1), serving(b, 1)}, check, true, bad(a), []netip.Addr{b}},
-		"all unhealthy, fails open":               {[]Member{serving(a, 1), serving(b, 1)}, check, true, bad(a, b), []netip.Addr{a, b}},
-		"all unhealthy, fails closed":             {[]Member{serving(a, 1), serving(b, 1)}, check, false, bad(a, b), nil},
-		"draining is left out":                    {[]Member{draining(a), serving(b, 1)}, check, true, nil, []netip.Addr{b}},
-		"draining is not opened to":               {[]Member{draining(a), serving(b, 1)}, check, true, bad(b), []netip.Addr{b}},
-		"all draining":                            {[]Member{draining(a), draining(b)}, check, true, nil, nil},
-		"weight 0 is left out":                    {[]Member{serving(a, 0), serving(b, 1)}, check, true, nil, []netip.Addr{b}},
-		"weight 0 is not opened to":               {[]Member{serving(a, 0), serving(b, 1)}, check, true, bad(b), []netip.Addr{b}},
-		"all weigh 0":                             {[]Member{serving(a, 0), serving(b, 0)}, check, true, nil, []netip.Addr{a, b}},
-		"all that do not drain weigh 0":           {[]Member{serving(a, 0), draining(b)}, check, true, nil, []netip.Addr{a}},
-		"no check, nothing is unhealthy":          {[]Member{serving(a, 1)}, Check{Kind: CheckNone}, false, bad(a), []netip.Addr{a}},
-		"another check's verdict is not this one": {[]Member{serving(a, 1)}, Check{Kind: CheckTCP, Port: 81}, false, bad(a), []netip.Addr{a}},
+		"all":                             {[]Member{serving(a, 1), serving(b, 1)}, check, true, nil, []netip.Addr{a, b}},
+		"none":                            {nil, check, true, nil, nil},
+		"unhealthy is excluded":           {[]Member{serving(a, 1), serving(b, 1)}, check, true, bad(a), []netip.Addr{b}},
+		"all unhealthy, fails open":       {[]Member{serving(a, 1), serving(b, 1)}, check, true, bad(a, b), []netip.Addr{a, b}},
+		"all unhealthy, fails closed":     {[]Member{serving(a, 1), serving(b, 1)}, check, false, bad(a, b), nil},
+		"draining is excluded":            {[]Member{draining(a), serving(b, 1)}, check, true, nil, []netip.Addr{b}},
+		"fail-open excludes draining":     {[]Member{draining(a), serving(b, 1)}, check, true, bad(b), []netip.Addr{b}},
+		"all draining":                    {[]Member{draining(a), draining(b)}, check, true, nil, nil},
+		"weight 0 is excluded":            {[]Member{serving(a, 0), serving(b, 1)}, check, true, nil, []netip.Addr{b}},
+		"fail-open excludes weight 0":     {[]Member{serving(a, 0), serving(b, 1)}, check, true, bad(b), []netip.Addr{b}},
+		"all have weight 0":               {[]Member{serving(a, 0), serving(b, 0)}, check, true, nil, []netip.Addr{a, b}},
+		"all non-draining have weight 0":  {[]Member{serving(a, 0), draining(b)}, check, true, nil, []netip.Addr{a}},
+		"health check disabled":           {[]Member{serving(a, 1)}, Check{Kind: CheckNone}, false, bad(a), []netip.Addr{a}},
+		"other check's status is ignored": {[]Member{serving(a, 1)}, Check{Kind: CheckTCP, Port: 81}, false, bad(a), []netip.Addr{a}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []netip.Addr
@@ -69,19 +69,19 @@ func TestEligibleByZone(t *testing.T) {
 		members []Member
 		zone    string
 		closed  bool
-		sick    string // last numbers of the addresses that are Unhealthy
+		sick    string // last octets of the unhealthy addresses
 		want    string
 	}{
-		"no zone":                         {[]Member{member(1, "far", 1), member(2, "near", 1), member(3, "", 1)}, "", false, "", "123"},
-		"the zone's alone":                {[]Member{member(1, "far", 1), member(2, "near", 1), member(3, "", 1), member(4, "near", 1)}, "near", false, "", "24"},
-		"none in the zone":                {[]Member{member(1, "far", 1), member(3, "", 1)}, "near", false, "", "13"},
-		"one in the zone is sick":         {[]Member{member(1, "far", 1), member(2, "near", 1), member(4, "near", 1)}, "near", false, "2", "4"},
-		"all in the zone are sick":        {[]Member{member(1, "far", 1), member(2, "near", 1)}, "near", false, "2", "1"},
-		"the zone's drains":               {[]Member{member(1, "far", 1), draining}, "near", false, "", "1"},
-		"the zone's weighs nothing":       {[]Member{member(1, "far", 1), member(2, "near", 0)}, "near", false, "", "1"},
-		"nobody weighs anything":          {[]Member{member(1, "far", 0), member(2, "near", 0)}, "near", false, "", "2"},
-		"all are sick, open to all zones": {[]Member{member(1, "far", 1), member(2, "near", 1)}, "near", false, "12", "12"},
-		"all are sick, closed":            {[]Member{member(1, "far", 1), member(2, "near", 1)}, "near", true, "12", ""},
+		"no zone":                     {[]Member{member(1, "far", 1), member(2, "near", 1), member(3, "", 1)}, "", false, "", "123"},
+		"local zone is preferred":     {[]Member{member(1, "far", 1), member(2, "near", 1), member(3, "", 1), member(4, "near", 1)}, "near", false, "", "24"},
+		"none in the zone":            {[]Member{member(1, "far", 1), member(3, "", 1)}, "near", false, "", "13"},
+		"one local target unhealthy":  {[]Member{member(1, "far", 1), member(2, "near", 1), member(4, "near", 1)}, "near", false, "2", "4"},
+		"all local targets unhealthy": {[]Member{member(1, "far", 1), member(2, "near", 1)}, "near", false, "2", "1"},
+		"local target draining":       {[]Member{member(1, "far", 1), draining}, "near", false, "", "1"},
+		"local target has weight 0":   {[]Member{member(1, "far", 1), member(2, "near", 0)}, "near", false, "", "1"},
+		"all have weight 0":           {[]Member{member(1, "far", 0), member(2, "near", 0)}, "near", false, "", "2"},
+		"fail-open ignores zones":     {[]Member{member(1, "far", 1), member(2, "near", 1)}, "near", false, "12", "12"},
+		"all unhealthy, fails closed": {[]Member{member(1, "far", 1), member(2, "near", 1)}, "near", true, "12", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := Health{check: {}}
@@ -105,23 +105,23 @@ func TestEligibleMembersAreNeverDraining(t *testing.T) {
 		p := &Pool{Check: drawCheck(t), FailOpen: rapid.Bool().Draw(t, "open")}
 		health := Health{p.Check: {}}
 		for _, m := range g.Members {
-			health[p.Check][m.Address] = rapid.SampledFrom([]Verdict{Unchecked, Healthy, Unhealthy}).Draw(t, "verdict")
+			health[p.Check][m.Address] = rapid.SampledFrom([]Verdict{Unchecked, Healthy, Unhealthy}).Draw(t, "status")
 		}
 		got := Eligible(g, p, health)
 		at := 0
 		for _, m := range got {
 			if m.Draining {
-				t.Fatalf("%v is draining", m)
+				t.Fatalf("Eligible returned draining target %v", m)
 			}
 			i := slices.Index(g.Members[at:], m)
 			if i < 0 {
-				t.Fatalf("%v is not in order", m)
+				t.Fatalf("Eligible returned target %v out of order", m)
 			}
 			at += i + 1
 		}
 		serving := slices.ContainsFunc(g.Members, func(m Member) bool { return !m.Draining })
 		if p.FailOpen && serving && len(got) == 0 {
-			t.Fatal("failed closed")
+			t.Fatal("got no eligible targets although the pool fails open")
 		}
 	})
 }

@@ -2,7 +2,7 @@ package lb
 
 import "slices"
 
-// Equal says that two Frontends are served the same.
+// Equal reports whether two Frontends have the same configuration.
 func (f *Frontend) Equal(o *Frontend) bool {
 	if f == o || f == nil || o == nil {
 		return f == o
@@ -12,7 +12,7 @@ func (f *Frontend) Equal(o *Frontend) bool {
 		f.ProxyProtocol == o.ProxyProtocol && f.Assign == o.Assign && slices.Equal(f.Sources, o.Sources)
 }
 
-// Equal says that two Pools are served the same.
+// Equal reports whether two Pools have the same configuration.
 func (p *Pool) Equal(o *Pool) bool {
 	if p == o || p == nil || o == nil {
 		return p == o
@@ -20,7 +20,7 @@ func (p *Pool) Equal(o *Pool) bool {
 	return *p == *o
 }
 
-// Equal says that two Groups have the same members.
+// Equal reports whether two Groups have the same ID and targets.
 func (g *Group) Equal(o *Group) bool {
 	if g == o || g == nil || o == nil {
 		return g == o
@@ -28,7 +28,7 @@ func (g *Group) Equal(o *Group) bool {
 	return g.ID == o.ID && slices.Equal(g.Members, o.Members)
 }
 
-// Equal says that two Listeners serve the same frontends.
+// Equal reports whether two Listeners have the same socket and frontends.
 func (l *Listener) Equal(o *Listener) bool {
 	if l == o || l == nil || o == nil {
 		return l == o
@@ -36,7 +36,8 @@ func (l *Listener) Equal(o *Listener) bool {
 	return l.Socket == o.Socket && (sameSlice(l.Frontends, o.Frontends) || slices.Equal(l.Frontends, o.Frontends))
 }
 
-// sameSlice says that both are the very same memory. It may miss equal ones.
+// sameSlice reports whether a and b refer to the same memory or are both empty. It does not compare
+// contents.
 func sameSlice[T any](a, b []T) bool {
 	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }

@@ -16,7 +16,7 @@ func drawAddr(t *rapid.T, label string) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, 0, byte(rapid.IntRange(0, 1).Draw(t, label+"-net")), byte(rapid.IntRange(1, 30).Draw(t, label))})
 }
 
-// drawMembers draws members with different keys, sorted as in a Group.
+// drawTargets generates targets with distinct keys, sorted as in a Group.
 func drawMembers(t *rapid.T, most int) []Member {
 	keys := rapid.SliceOfNDistinct(rapid.Custom(func(t *rapid.T) MemberKey {
 		return MemberKey{fmt.Sprintf("uid-%d", rapid.IntRange(0, 200).Draw(t, "uid")), drawAddr(t, "address")}
@@ -46,7 +46,7 @@ func drawCheck(t *rapid.T) Check {
 	}).Draw(t, "check")
 }
 
-// drawProgram draws a Program whose names collide with those of another draw.
+// drawConfig generates a Config from a small set of names, so that two generated Configs overlap.
 func drawProgram(t *rapid.T) *Program {
 	p := &Program{Tenants: map[TenantID]*Snapshot{}}
 	sockets := map[Socket]bool{}
@@ -78,7 +78,7 @@ func drawProgram(t *rapid.T) *Program {
 			s.Frontends = append(s.Frontends, f)
 			s.Pools[f.Pool] = &Pool{
 				ID: f.Pool, Group: "group-0", Port: uint16(rapid.IntRange(1, 2).Draw(t, "target")), Check: drawCheck(t),
-				Zone: rapid.SampledFrom([]string{"", "a"}).Draw(t, "pool zone"), KeepClient: rapid.Bool().Draw(t, "keep client"),
+				Zone: rapid.SampledFrom([]string{"", "a"}).Draw(t, "pool zone"), KeepClient: rapid.Bool().Draw(t, "preserve source IP"),
 			}
 			p.Listeners = append(p.Listeners, Listener{f.ID.Socket(), []FrontendID{f.ID}})
 		}
@@ -87,7 +87,7 @@ func drawProgram(t *rapid.T) *Program {
 		}
 	}
 	slices.SortFunc(p.Listeners, func(a, b Listener) int { return a.Socket.Compare(b.Socket) })
-	for range rapid.IntRange(0, 4).Draw(t, "verdicts") {
+	for range rapid.IntRange(0, 4).Draw(t, "statuses") {
 		c := drawCheck(t)
 		if p.Health == nil {
 			p.Health = Health{}
@@ -95,7 +95,7 @@ func drawProgram(t *rapid.T) *Program {
 		if p.Health[c] == nil {
 			p.Health[c] = Verdicts{}
 		}
-		p.Health[c][drawAddr(t, "probe")] = rapid.SampledFrom([]Verdict{Healthy, Unhealthy}).Draw(t, "verdict")
+		p.Health[c][drawAddr(t, "probe")] = rapid.SampledFrom([]Verdict{Healthy, Unhealthy}).Draw(t, "status")
 	}
 	return p
 }

@@ -5,13 +5,13 @@ import (
 	"net/netip"
 )
 
-// The hashes have a fixed seed, so that every proxy chooses the same member for the same flow.
+// The hashes have a fixed seed, so that every proxy chooses the same target for the same flow.
 const (
 	fnvOffset = 14695981039346656037
 	fnvPrime  = 1099511628211
 )
 
-// hashString is FNV-1a over s, from seed.
+// hashString returns the FNV-1a hash of s, starting from seed.
 func hashString(seed uint64, s string) uint64 {
 	for i := range len(s) {
 		seed = (seed ^ uint64(s[i])) * fnvPrime
@@ -19,7 +19,7 @@ func hashString(seed uint64, s string) uint64 {
 	return seed
 }
 
-// mix spreads a value's bits over all 64 (MurmurHash3's finalizer), which FNV does not.
+// mix is the MurmurHash3 finalizer. It compensates for the poor bit dispersion of FNV.
 func mix(h uint64) uint64 {
 	h ^= h >> 33
 	h *= 0xff51afd7ed558ccd
@@ -40,10 +40,10 @@ func FlowHash(c netip.AddrPort) uint64 {
 	return mix(hashAddr(fnvOffset, c.Addr()) + uint64(c.Port()))
 }
 
-// ClientHash hashes a client's address alone.
+// ClientHash hashes only a client's address.
 func ClientHash(a netip.Addr) uint64 { return hashAddr(fnvOffset, a) }
 
-// Of hashes what h says of a client.
+// Sum hashes the client's address and, unless h is HashClientIP, its port.
 func (h Hash) Of(client netip.AddrPort) uint64 {
 	if h == HashClientIP {
 		return ClientHash(client.Addr())

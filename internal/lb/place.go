@@ -5,27 +5,27 @@ import (
 	"slices"
 )
 
-// Placement says how many proxies of a pool serve an address.
+// Placement determines how many proxies of a proxy pool serve an address.
 type Placement string
 
 const (
-	// PlacementEvery: all of them.
-	PlacementEvery Placement = "Every"
-	// PlacementOne: one, the next best when it is gone.
-	PlacementOne Placement = "One"
+	// PlacementActiveActive serves an address from all proxies.
+	PlacementEvery Placement = "ActiveActive"
+	// PlacementActiveStandby serves an address from one proxy and fails over to another.
+	PlacementOne Placement = "ActiveStandby"
 )
 
-// ProxyRef is a proxy that may serve.
+// ProxyRef identifies a candidate proxy for Place.
 type ProxyRef struct {
 	Name string
-	// Zone is not looked at by the placements that there are.
+	// Zone is currently ignored by all placements.
 	Zone string
 }
 
-// Place returns the names of the proxies that serve an address, sorted, each
-// once. Every proxy evaluates it for itself: it depends on its arguments alone,
-// whatever their order. With PlacementOne it is rendezvous hashing: a proxy that
-// joins takes only addresses for itself, and one that leaves moves only its own.
+// Place returns the sorted, unique names of the proxies that serve an address. The result is
+// deterministic and independent of the order of proxies, so each proxy can compute it locally.
+// PlacementActiveStandby uses rendezvous hashing: adding or removing a proxy moves addresses only
+// to or from that proxy.
 func Place(address netip.Addr, p Placement, proxies []ProxyRef) []string {
 	names := make([]string, 0, len(proxies))
 	for _, x := range proxies {

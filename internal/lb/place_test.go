@@ -13,10 +13,10 @@ func TestPlace(t *testing.T) {
 	a := netip.MustParseAddr("192.0.2.1")
 	x := []ProxyRef{{Name: "edge-2"}, {Name: "edge-1", Zone: "a"}, {Name: "edge-2"}}
 	if got := Place(a, PlacementEvery, x); !slices.Equal(got, []string{"edge-1", "edge-2"}) {
-		t.Errorf("Every: %v", got)
+		t.Errorf("ActiveActive: got %v, want [edge-1 edge-2]", got)
 	}
 	if got := Place(a, PlacementOne, nil); len(got) != 0 {
-		t.Errorf("One of none: %v", got)
+		t.Errorf("ActiveStandby without proxies: got %v, want none", got)
 	}
 }
 
@@ -33,10 +33,10 @@ func TestPlacingOnOneMovesOnlyWhatMust(t *testing.T) {
 			a := netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})
 			before := Place(a, PlacementOne, proxies)
 			if len(before) != 1 || !slices.Equal(before, Place(a, PlacementOne, shuffled)) {
-				t.Fatalf("%v, and %v when permuted", before, Place(a, PlacementOne, shuffled))
+				t.Fatalf("got %v, and %v after shuffling, want the same single proxy", before, Place(a, PlacementOne, shuffled))
 			}
 			if after := Place(a, PlacementOne, left); before[0] != proxies[leaves].Name && !slices.Equal(before, after) {
-				t.Fatalf("%s moved from %v to %v when %s left", a, before, after, proxies[leaves].Name)
+				t.Fatalf("address %s moved from %v to %v when unrelated proxy %s was removed", a, before, after, proxies[leaves].Name)
 			}
 		}
 	})
@@ -50,7 +50,7 @@ func TestPlacingOnOneSpreads(t *testing.T) {
 	}
 	for n, c := range got {
 		if c < 850 || c > 1150 {
-			t.Errorf("%s has %d of 3000", n, c)
+			t.Errorf("proxy %s got %d of 3000 addresses, want 850 to 1150", n, c)
 		}
 	}
 }

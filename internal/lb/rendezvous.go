@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// NewTable spreads size slots over members as h demands: with HashClientIP by
-// rendezvous hashing, slot by slot, so that a member that comes, goes or changes
-// its weight moves no client between two others; else as the function NewTable
-// does, which spreads flows more evenly. Rendezvous hashing takes time in
-// proportion to size and members: 4 ms for 65,537 slots and 50 members, ten times
-// that where they weigh differently.
+// NewTable builds a lookup table with size slots. For HashClientIP it uses rendezvous hashing, so
+// adding, removing or reweighting a target never moves a client between two other targets.
+// Otherwise it uses Maglev hashing, which spreads flows more evenly.
+//
+// Rendezvous hashing takes time proportional to size times the number of targets: about 4 ms for
+// 65,537 slots and 50 targets, or ten times as long if their weights differ.
 func (h Hash) NewTable(members []Member, size int) *Table {
 	if h != HashClientIP {
 		return NewTable(members, size)
@@ -36,9 +36,9 @@ func (h Hash) NewTable(members []Member, size int) *Table {
 	return t
 }
 
-// ranking orders members for each slot by weighted rendezvous hashing.
+// ranking orders the targets for each slot by weighted rendezvous hashing.
 type ranking struct {
-	// byWeight holds the members of each weight together: among equals the hash alone decides.
+	// byWeight groups targets by weight. Targets of equal weight can be compared by hash alone.
 	byWeight [][]ranked
 }
 
@@ -64,10 +64,10 @@ func newRanking(members []Member, order []seat) *ranking {
 	return r
 }
 
-// draw is the member's lot for a slot.
+// score returns the target's rendezvous hash for a slot.
 func (m ranked) draw(slot uint64) uint64 { return mix(m.seed + slot*0x9e3779b97f4a7c15) }
 
-// best is the member that a slot belongs to.
+// best returns the index of the highest-ranked target for a slot.
 func (r *ranking) best(slot int) int32 {
 	var first ranked
 	var least uint64
@@ -88,7 +88,7 @@ func (r *ranking) best(slot int) int32 {
 	return first.index
 }
 
-// all are the members in the order in which a slot goes to them as those before are gone.
+// rank returns the indices of all targets in their failover order for a slot.
 func (r *ranking) all(slot int) []int32 {
 	type lot struct {
 		ranked
@@ -122,8 +122,8 @@ func compareShares(a, wa, b, wb uint64) int {
 	return cmp.Or(cmp.Compare(ah, bh), cmp.Compare(al, bl))
 }
 
-// cost is -log2(x / 2^64) with 32 bits behind the point. It is made of integers,
-// so that every machine finds the same.
+// cost returns -log2(x / 2^64) as a fixed-point number with 32 fractional bits. It uses integer
+// arithmetic, so that the result is identical on every machine.
 func cost(x uint64) uint64 {
 	if x == 0 {
 		x = 1

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// No client of a member moves for the sake of another member: not when one comes, goes or changes its weight.
+// Adding, removing or reweighting a target must not move clients between two other targets.
 func TestAClientMovesOnlyWithItsMember(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		members := drawMembers(t, 12)
@@ -22,7 +22,7 @@ func TestAClientMovesOnlyWithItsMember(t *testing.T) {
 		size := rapid.IntRange(1, 300).Draw(t, "size")
 		i := rapid.IntRange(0, len(members)-1).Draw(t, "changes")
 		next := slices.Clone(members)
-		if weight := rapid.SampledFrom([]int{0, 1, 2, 3, 256}).Draw(t, "to weigh"); weight > 0 {
+		if weight := rapid.SampledFrom([]int{0, 1, 2, 3, 256}).Draw(t, "new weight"); weight > 0 {
 			next[i].Weight = weight
 		} else {
 			next = slices.Delete(next, i, i+1)
@@ -31,10 +31,10 @@ func TestAClientMovesOnlyWithItsMember(t *testing.T) {
 		for h := range uint64(size) {
 			x, y := a.Lookup(h), b.Lookup(h)
 			if y < 0 {
-				continue // the last one left
+				continue // The only target was removed.
 			}
 			if was, now := members[x].Key(), next[y].Key(); was != now && was != members[i].Key() && now != members[i].Key() {
-				t.Fatalf("slot %d went from %v to %v, though %v changed", h, was, now, members[i].Key())
+				t.Fatalf("slot %d moved from %v to %v, but only %v changed", h, was, now, members[i].Key())
 			}
 		}
 	})
@@ -52,12 +52,12 @@ func TestAClientThatIsRetriedGoesWhereItWillStay(t *testing.T) {
 		for i := range table.Order(h) {
 			now := HashClientIP.NewTable(left, 101).Lookup(h)
 			if left[now].Key() != members[i].Key() {
-				t.Fatalf("Order says %v, a table without those before %v", members[i].Key(), left[now].Key())
+				t.Fatalf("Order yielded %v, but a table without the earlier targets selects %v", members[i].Key(), left[now].Key())
 			}
 			left = slices.Delete(left, now, now+1)
 		}
 		if len(left) > 0 {
-			t.Fatalf("left out: %v", left)
+			t.Fatalf("Order omitted targets %v", left)
 		}
 	})
 }
@@ -68,27 +68,27 @@ func TestClientsOfPermutedMembersGoAlike(t *testing.T) {
 		shuffled := rapid.Permutation(members).Draw(t, "shuffled")
 		a, b := HashClientIP.NewTable(members, 97), HashClientIP.NewTable(shuffled, 97)
 		if !slices.Equal(keys(a, members), keys(b, shuffled)) {
-			t.Fatal("the tables differ")
+			t.Fatal("shuffling the targets changed the table")
 		}
 		h := rapid.Uint64().Draw(t, "hash")
 		first := a.Lookup(h)
 		for i := range a.Order(h) {
 			if i != first {
-				t.Fatalf("Lookup says %d, Order %d", first, i)
+				t.Fatalf("Lookup() = %d, but Order starts with %d", first, i)
 			}
 			break
 		}
 	})
 }
 
-// Shares are as the weights, within what chance leaves: four standard deviations.
+// Each target's share of slots must match its weight within four standard deviations.
 func TestClientsAreSharedByWeight(t *testing.T) {
 	for name, weight := range map[string]func(int) int{
-		"alike":            alike,
+		"equal":            alike,
 		"weighted":         func(i int) int { return 1 + i%4 },
-		"one weighs a lot": func(i int) int { return 1 + 99*max(0, 1-i) },
-		"one weighs none":  func(i int) int { return min(i, 1) },
-		"none weighs":      func(int) int { return 0 },
+		"one large weight": func(i int) int { return 1 + 99*max(0, 1-i) },
+		"one zero weight":  func(i int) int { return min(i, 1) },
+		"all zero weights": func(int) int { return 0 },
 	} {
 		const size = 65537
 		members := tableMembers(20, weight)
@@ -108,7 +108,7 @@ func TestClientsAreSharedByWeight(t *testing.T) {
 			}
 			want := size * share
 			if off := math.Abs(float64(got[i]) - want); off > 4*math.Sqrt(want*(1-share))+1e-9 {
-				t.Errorf("%s: member %d of weight %d has %d slots, want %.0f", name, i, m.Weight, got[i], want)
+				t.Errorf("%s: target %d with weight %d has %d slots, want %.0f", name, i, m.Weight, got[i], want)
 			}
 		}
 	}
@@ -125,9 +125,9 @@ func TestCostIsTheLogarithm(t *testing.T) {
 
 func BenchmarkClientTable(b *testing.B) {
 	for _, n := range []int{3, 50, 100} {
-		for name, weight := range map[string]func(int) int{"alike": alike, "weighted": func(i int) int { return 1 + i%4 }} {
+		for name, weight := range map[string]func(int) int{"equal": alike, "weighted": func(i int) int { return 1 + i%4 }} {
 			members := tableMembers(n, weight)
-			b.Run(fmt.Sprintf("%d members %s", n, name), func(b *testing.B) {
+			b.Run(fmt.Sprintf("%d targets %s", n, name), func(b *testing.B) {
 				for b.Loop() {
 					HashClientIP.NewTable(members, 65537)
 				}

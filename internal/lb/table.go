@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// TableKey names a Table: pools that agree in all of it send a flow to the
-// same member and share one. It is comparable.
+// TableKey identifies a Table. Pools with equal keys choose the same targets and can share a Table.
+// It is comparable.
 type TableKey struct {
 	Tenant   TenantID
 	Group    GroupID
@@ -17,30 +17,31 @@ type TableKey struct {
 	Zone     string
 }
 
-// Key names the Table of a Pool.
+// Key returns the key of the pool's Table.
 func (p *Pool) Key(tenant TenantID) TableKey {
 	return TableKey{Tenant: tenant, Group: p.Group, Check: p.Check, FailOpen: p.FailOpen, Hash: p.Hash, Zone: p.Zone}
 }
 
-// Table says which member a flow gets (Maglev hashing with weights). It
-// depends on the members' keys and weights and on the size alone, so that every
-// proxy has the same, and a change of one member moves few flows of others. It
-// is immutable.
+// Table maps flow hashes to targets by weighted consistent hashing. It depends only on its size and
+// the targets' keys and weights, so all proxies build the same table. Changing one target moves few
+// flows of other targets. A Table is immutable.
 type Table struct {
-	// slots hold indices into the members that NewTable got.
+	// slots holds indices into the targets passed to NewTable.
 	slots []int32
-	// rest are the members with a weight that got no slot: there were fewer slots than members.
+	// unslotted holds the usable targets that got no slot because the table is too small.
 	rest []int32
-	// members is the number of members that NewTable got.
+	// targets is the number of targets passed to NewTable.
 	members int
-	// ranking of a table of HashClientIP; nil in others.
+	// ranking is set only for HashClientIP tables.
 	ranking *ranking
 }
 
-// NewTable spreads size slots over members by their weights, over all alike if
-// all weigh 0; else members of weight 0 get none. A member that leaves or joins moves
-// its own share and, with 100 slots a member, at most 4 % of the others; with
-// 1000, 2 % (primes do best). Building takes time in proportion to size: 2 ms for 65,537.
+// NewTable builds a Maglev table that distributes size slots among the targets by weight. Targets
+// with weight 0 get no slots, unless all have weight 0, in which case they share equally.
+//
+// Adding or removing a target moves its own slots and at most 4% of the others with 100 slots per
+// target, or 2% with 1,000. Prime sizes work best. Build time is proportional to size: about 2 ms
+// for 65,537 slots.
 func NewTable(members []Member, size int) *Table {
 	t := &Table{members: len(members)}
 	order := seats(members)
@@ -67,18 +68,20 @@ func NewTable(members []Member, size int) *Table {
 	return t
 }
 
-// seat is a member that takes slots, in the order of a permutation of its own.
+// permutation is the order in which one target claims slots, and its progress while a table is
+// built.
 type seat struct {
 	index      int32
 	taken      int
 	weight     uint64
 	at, stride uint64
-	// due is the weight that it has earned and not yet spent. Members start with different amounts, so
-	// that light ones don't take their turns all at once.
+	// credit is the accumulated weight that the target has not yet spent on slots. Initial credits
+	// differ, so that low-weight targets do not all claim a slot in the same round.
 	due uint64
 }
 
-// seats are the members that may have slots, in an order that doesn't depend on that of members.
+// newPermutations returns an entry for each target that can get slots, sorted by key so that the
+// input order does not matter.
 func seats(members []Member) []seat {
 	weigh := slices.ContainsFunc(members, func(m Member) bool { return m.Weight > 0 })
 	out := make([]seat, 0, len(members))
@@ -96,7 +99,8 @@ func seats(members []Member) []seat {
 	return out
 }
 
-// seed sets the member's permutation of the slots: at, at+stride, at+2*stride, … modulo size.
+// seed initializes the slot sequence: offset, offset+stride, offset+2*stride and so on, modulo
+// size.
 func (s *seat) seed(members []Member, size, heaviest uint64) {
 	k := members[s.index].Key()
 	s.due = k.hash(fnvPrime) % heaviest
@@ -120,8 +124,8 @@ func gcd(a, b uint64) uint64 {
 	return a
 }
 
-// fill lets the members take turns: each earns its weight a round, and takes
-// the next free slot of its permutation for each heaviest weight earned.
+// fill assigns slots in rounds. In each round, a target gains its weight in credit. Once it has
+// maxWeight credit, it spends that on the next free slot of its permutation.
 func fill(slots []int32, order []seat, heaviest uint64) {
 	size := uint64(len(slots))
 	for free := len(slots); ; {
@@ -143,8 +147,8 @@ func fill(slots []int32, order []seat, heaviest uint64) {
 	}
 }
 
-// Lookup returns the index, into the members that NewTable got, of the member
-// that a flow with this hash gets; -1 if there is none.
+// Lookup returns the target for a flow hash as an index into the targets passed to NewTable, or -1
+// if there is none.
 func (t *Table) Lookup(hash uint64) int {
 	if len(t.slots) == 0 {
 		if len(t.rest) > 0 {
@@ -155,10 +159,10 @@ func (t *Table) Lookup(hash uint64) int {
 	return int(t.slots[hash%uint64(len(t.slots))])
 }
 
-// Order yields the members in which a flow with this hash tries them: the one
-// of Lookup first, and each once. The flows of a member that is away spread
-// over all others; clients with HashClientIP go where they will go when the table
-// is made without it. Members that get no slot for their weight are left out.
+// Order yields each target index once, in the order in which a flow should try them, starting with
+// the result of Lookup. Retries from a failed target spread over all other targets. With
+// HashClientIP, a retry goes to the target that the client would get if the failed one were
+// removed. Targets excluded for having weight 0 are omitted.
 func (t *Table) Order(hash uint64) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		if len(t.slots) == 0 {
@@ -210,8 +214,8 @@ func (t *Table) yieldRest(yield func(int) bool) {
 	}
 }
 
-// Size is the number of slots; Slot the member of one, for data planes that copy the table.
+// Size returns the number of slots. Data planes use Size and Slot to copy the table.
 func (t *Table) Size() int { return len(t.slots) }
 
-// Slot is the index, into the members that NewTable got, of the member of slot i.
+// Slot returns the target of slot i as an index into the targets passed to NewTable.
 func (t *Table) Slot(i int) int { return int(t.slots[i]) }

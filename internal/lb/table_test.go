@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// tableMembers makes n members; weight gives each its own.
+// tableTargets returns n targets, where target i has weight(i).
 func tableMembers(n int, weight func(i int) int) []Member {
 	out := make([]Member, n)
 	for i := range out {
@@ -22,7 +22,7 @@ func tableMembers(n int, weight func(i int) int) []Member {
 
 func alike(int) int { return 1 }
 
-// keys lists the member of each slot by key.
+// keys returns the target key of each slot.
 func keys(t *Table, members []Member) []MemberKey {
 	out := make([]MemberKey, t.Size())
 	for i := range out {
@@ -48,7 +48,7 @@ func TestPermutedMembersGiveTheSameTable(t *testing.T) {
 		shuffled := rapid.Permutation(members).Draw(t, "shuffled")
 		a, b := NewTable(members, size), NewTable(shuffled, size)
 		if !slices.Equal(keys(a, members), keys(b, shuffled)) {
-			t.Fatal("the tables differ")
+			t.Fatal("shuffling the targets changed the table")
 		}
 		h := rapid.Uint64().Draw(t, "hash")
 		var x, y []MemberKey
@@ -59,7 +59,7 @@ func TestPermutedMembersGiveTheSameTable(t *testing.T) {
 			y = append(y, shuffled[i].Key())
 		}
 		if !slices.Equal(x, y) {
-			t.Fatalf("the orders differ: %v and %v", x, y)
+			t.Fatalf("shuffling the targets changed the retry order from %v to %v", x, y)
 		}
 	})
 }
@@ -75,7 +75,7 @@ func TestOrderYieldsEachMemberOnceAndTheLookedUpFirst(t *testing.T) {
 		}
 		first := table.Lookup(h)
 		if (first < 0) != (len(members) == 0) || (len(got) > 0 && got[0] != first) {
-			t.Fatalf("Lookup says %d, Order %v of %d members", first, got, len(members))
+			t.Fatalf("Lookup() = %d is inconsistent with Order() = %v for %d targets", first, got, len(members))
 		}
 		weigh := slices.ContainsFunc(members, func(m Member) bool { return m.Weight > 0 })
 		var want []int
@@ -101,19 +101,18 @@ func TestOrderStops(t *testing.T) {
 			}
 		}
 		if n != stopAfter {
-			t.Fatalf("%d, want %d", n, stopAfter)
+			t.Fatalf("got %d iterations, want %d", n, stopAfter)
 		}
 	}
 }
 
-// The bound that other code may rely on: with 100 slots and more a member, a
-// member that leaves or joins moves its own share and at most 4 % of all slots
-// besides; with 1000 and more, 2 %.
+// Removing a target may move its own slots and at most 4% of all slots with 100 slots per target,
+// or 2% with 1,000. Callers rely on this bound.
 func TestAMembersChangeMovesFewSlots(t *testing.T) {
 	for name, weight := range map[string]func(int) int{
-		"alike":            alike,
+		"equal":            alike,
 		"weighted":         func(i int) int { return 1 + i%4 },
-		"one weighs a lot": func(i int) int { return 1 + 99*max(0, 1-i) },
+		"one large weight": func(i int) int { return 1 + 99*max(0, 1-i) },
 	} {
 		for _, n := range []int{2, 3, 5, 10, 50, 100} {
 			for _, a := range []int{100, 1000} {
@@ -132,9 +131,9 @@ func TestAMembersChangeMovesFewSlots(t *testing.T) {
 					besides := moved(before, keys(NewTable(left, size), left)) - own
 					worst = max(worst, float64(besides)/float64(size))
 				}
-				t.Logf("%s: %d members of %d slots: %.1f %%", name, n, size, worst*100)
+				t.Logf("%s: %d targets, %d slots: %.1f%% extra slots moved", name, n, size, worst*100)
 				if worst > map[int]float64{100: 0.04, 1000: 0.02}[a] {
-					t.Errorf("%s: %d members of %d slots: %.1f %% moved besides its own", name, n, size, worst*100)
+					t.Errorf("%s: %d targets, %d slots: %.1f%% extra slots moved, which exceeds the bound", name, n, size, worst*100)
 				}
 			}
 		}
@@ -161,7 +160,7 @@ func TestADrainedMembersFlowsSpreadOverAllOthers(t *testing.T) {
 	}
 	for m, c := range second[1:] {
 		if share := float64(c) / float64(n); math.Abs(share-0.25) > 0.08 {
-			t.Errorf("member %d is next for %.0f %% of the flows, want 25 %%", m+1, share*100)
+			t.Errorf("target %d is the first retry for %.0f%% of the flows, want 25%%", m+1, share*100)
 		}
 	}
 }
@@ -184,9 +183,9 @@ func TestWeightsAreRespected(t *testing.T) {
 			if total > 0 {
 				want = float64(size) * float64(w) / float64(total)
 			}
-			// Turns are whole: each light member may be off by one, at the cost of a heavy one.
+			// Rounding can shift one slot per low-weight target, at the expense of a high-weight target.
 			if math.Abs(float64(slots[i])-want) > 1+float64(len(weights)) {
-				t.Fatalf("member %d of weight %d has %d slots of %d, want %.1f", i, w, slots[i], size, want)
+				t.Fatalf("target %d with weight %d has %d of %d slots, want %.1f", i, w, slots[i], size, want)
 			}
 		}
 	})
@@ -203,7 +202,7 @@ func TestHashesSpreadFlows(t *testing.T) {
 		"clients of one network": func(i int) uint64 {
 			return ClientHash(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}))
 		},
-		"clients anywhere, IPv6": func(int) uint64 {
+		"random IPv6 clients": func(int) uint64 {
 			var b [16]byte
 			for i := range b {
 				b[i] = byte(rnd.Uint32())
@@ -217,24 +216,24 @@ func TestHashesSpreadFlows(t *testing.T) {
 		}
 		for m, n := range got {
 			if math.Abs(float64(n)-10000) > 500 {
-				t.Errorf("%s: member %d has %d of 30000", name, m, n)
+				t.Errorf("%s: target %d got %d of 30000 flows, want about 10000", name, m, n)
 			}
 		}
 	}
 }
 
-// The values are part of what proxies of different versions agree on.
+// Proxies of different versions must compute the same hashes, so these values must never change.
 func TestHashesAreTheSameEverywhere(t *testing.T) {
 	c := netip.MustParseAddrPort("192.0.2.1:4711")
 	mapped := netip.AddrPortFrom(netip.MustParseAddr("::ffff:192.0.2.1"), 4711)
 	if FlowHash(c) != FlowHash(mapped) || ClientHash(c.Addr()) != ClientHash(mapped.Addr()) {
-		t.Error("an IPv4-mapped client is another")
+		t.Error("an IPv4 address and its IPv4-mapped form hash differently")
 	}
 	if HashFlow.Of(c) != FlowHash(c) || HashClientIP.Of(c) != ClientHash(c.Addr()) {
-		t.Error("Hash.Of differs from the functions")
+		t.Error("Hash.Sum disagrees with FlowHash or ClientHash")
 	}
 	if got := [2]uint64{FlowHash(c), ClientHash(c.Addr())}; got != [2]uint64{0xdd818248ddd91609, 0xc66a7454996821d9} {
-		t.Errorf("%#x", got)
+		t.Errorf("hash values changed: got %#x", got)
 	}
 	table := NewTable(tableMembers(3, alike), 16)
 	if got := fmt.Sprint(table.slots); got != "[0 2 2 1 0 0 1 0 2 1 1 0 2 1 2 0]" {

@@ -1,23 +1,19 @@
-// Package resolve turns names of targets into their addresses, and follows them.
+// Package resolve periodically resolves the DNS names of targets.
 //
-//	SetNames ─▶ one goroutine a name ─▶ answers ─▶ Addresses
-//	              (lookups bounded in number, and shared between tenants)
+//	SetNames ─▶ one goroutine per name ─▶ concurrency limiter ─▶ Addresses
 //
-// How a name's addresses come about:
+// A name is resolved immediately and then once per interval, with jitter. Failed lookups back off
+// exponentially, starting with a short delay if the name has no addresses yet.
 //
-//   - It is looked up at once, then at each interval, with jitter; in quicker
-//     succession while nobody has answered yet.
-//   - An address that is new in an answer is used from then on.
-//   - One that is missing from answers is used for a while longer (Options.Hold): a
-//     name server may give a part of many addresses each time. Health checks find what is dead.
-//   - A lookup that fails, or finds that there is no such name, changes nothing: a
-//     name server's failure must not take targets away.
+// New addresses are used immediately. An address that disappears from the answers is kept for
+// Options.Retention, because a DNS server may return a different subset each time. Health checks
+// detect dead addresses in the meantime. A failed lookup, including NXDOMAIN, changes nothing, so a
+// DNS outage cannot remove targets.
 //
-// What one tenant's names cost, others don't pay: a tenant has so many names looked
-// up and no more, a part of the lookups in flight at most, and the next one that is free
-// goes to whoever has the fewest. A name that several want counts for the one with
-// the fewest names. Whoever doesn't answer is asked more and more seldom.
+// To isolate tenants, each has a limit on names and on concurrent lookups, and the tenant with the
+// fewest running lookups goes first. A name that several tenants share counts against the one with
+// the fewest names.
 //
-// Names that have a dot are looked up as they stand, without search domains: what
-// a tenant wrote means the same on every proxy.
+// Names that contain a dot are resolved without search domains, so they mean the same on every
+// proxy.
 package resolve

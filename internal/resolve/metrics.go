@@ -11,11 +11,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		lookups: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_lookups_total",
-			Help: "Lookups of targets' names, by result (ok, failed).",
+			Help: "DNS lookups of target names, by result (ok, failed).",
 		}, []string{"result"}),
 		names: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_proxy_names",
-			Help: "Names of targets that are followed.",
+			Help: "Target DNS names that the proxy resolves periodically.",
 		}),
 	}
 	if r != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Defaults of Options.
+// Defaults for Options.
 const (
 	DefaultInterval    = 10 * time.Second
 	DefaultHold        = 30 * time.Second
@@ -28,39 +28,43 @@ const (
 )
 
 const (
-	// firstPause is the pause after a first lookup that failed; it doubles up to lastPause.
+	// initialBackoff is the first retry delay for a name that has no addresses yet. It doubles with
+	// each failure.
 	firstPause = time.Second
-	// lastPause bounds the pause after a lookup that failed, in intervals.
+	// maxBackoffIntervals caps the retry delay, as a multiple of Options.Interval.
 	lastPause = 3
-	// maxAddresses are kept of one name: who runs its zone may answer with thousands.
+	// maxAddresses limits the addresses kept per name, because an untrusted DNS zone can return
+	// thousands.
 	maxAddresses = 256
 )
 
-// Lookup returns the addresses of a name, in any order. (*net.Resolver).LookupNetIP, for both families, is one.
+// Lookup returns the IPv4 and IPv6 addresses of a name, in any order.
 type Lookup func(ctx context.Context, name string) ([]netip.Addr, error)
 
-// Options of a Resolver. What is 0 or nil has the default above.
+// Options configures a Resolver. Zero values select the defaults.
 type Options struct {
 	Logger *slog.Logger
-	// Registerer gets the metrics; nil: nobody does.
+	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
-	// Interval between two lookups of a name, within a tenth.
+	// Interval is the time between lookups of a name, with 10% jitter.
 	Interval time.Duration
-	// Hold is how long an address is used that is missing from the answers.
+	// Retention is how long an address stays in use after it last appeared in a DNS answer.
 	Hold time.Duration
-	// Timeout of one lookup.
+	// Timeout limits each lookup.
 	Timeout time.Duration
-	// Concurrency bounds the lookups in flight. One tenant may have a quarter of them.
+	// Concurrency limits the number of concurrent lookups. One tenant can use a quarter of it.
 	Concurrency int
-	// PerTenant bounds the names that one tenant has looked up.
+	// MaxNamesPerTenant limits the number of names resolved for one tenant.
 	PerTenant int
-	// File remembers what names stand for: what is known of a name when this process starts. Empty: nothing is.
+	// File is the path of a cache that preserves resolved addresses across restarts. If it is empty,
+	// nothing is saved.
 	File string
-	// Lookup asks; default: the name servers of this host's resolv.conf.
+	// Lookup resolves a name. It defaults to the system resolver.
 	Lookup Lookup
 }
 
-// lookup asks as this host is set up to. A name without a dot may be one of its hosts file.
+// lookup uses the system resolver. Names with a dot are treated as fully qualified. Other names are
+// left unchanged, so that they can match /etc/hosts.
 func lookup(ctx context.Context, name string) ([]netip.Addr, error) {
 	if strings.Contains(name, ".") {
 		name = strings.TrimSuffix(name, ".") + "."
@@ -68,7 +72,7 @@ func lookup(ctx context.Context, name string) ([]netip.Addr, error) {
 	return net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 }
 
-// Resolver follows the names that it is told to. All methods may be called at any time from any goroutine.
+// Resolver keeps the addresses of a set of DNS names up to date. It is safe for concurrent use.
 type Resolver struct {
 	o       Options
 	metrics *metrics
@@ -78,20 +82,20 @@ type Resolver struct {
 	mu     sync.Mutex
 	closed bool
 	names  map[string]*state
-	// excess names are wanted, and not followed; why not.
+	// overLimit holds an error for each name that is skipped because its tenant has too many.
 	excess map[string]error
-	// addresses is what Addresses gave out, until something in it changes.
+	// addresses caches the result of Addresses. It is set to nil when it becomes stale.
 	addresses map[string][]netip.Addr
-	// remembered are those of names of the file that were not asked for yet.
+	// cached holds the entries of the cache file that SetNames has not requested yet.
 	remembered map[string][]netip.Addr
-	// saving: the file is to be written.
+	// savePending is true while a write of the cache file is scheduled.
 	saving bool
 }
 
-// state is one name.
+// state holds the lookup results for one name.
 type state struct {
 	stop context.CancelFunc
-	// tenant whose lookup it is; of those that want the name it wants the fewest.
+	// tenant is the tenant whose limits the name counts against.
 	tenant lb.TenantID
 	// seen is when each address was last in an answer.
 	seen      map[netip.Addr]time.Time
@@ -99,7 +103,7 @@ type state struct {
 	err       error
 }
 
-// New returns a Resolver that follows no name yet.
+// New returns a Resolver with no names.
 func New(o Options) *Resolver {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -129,14 +133,14 @@ func New(o Options) *Resolver {
 	}
 	var err error
 	if r.remembered, err = readFile(o.File); err != nil {
-		o.Logger.Warn("what names stood for is forgotten", "err", err)
+		o.Logger.Warn("failed to read DNS cache file; starting with an empty cache", "err", err)
 	}
 	return r
 }
 
-// SetNames says which names to follow from now on, for whom. Those that were
-// followed go on undisturbed, new ones are looked up at once, as many as a tenant
-// may have; others are forgotten. Changed does not tell what this changes by itself.
+// SetNames replaces the set of names to resolve. Existing names keep their state and schedule. New
+// names are resolved immediately, up to each tenant's limit. SetNames itself does not signal
+// Changed.
 func (r *Resolver) SetNames(names map[lb.TenantID][]string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -164,7 +168,7 @@ func (r *Resolver) SetNames(names map[lb.TenantID][]string) {
 			fresh = append(fresh, name)
 		}
 	}
-	// What is known from before comes first: something is served there.
+	// Names in the cache file take priority, because their targets may already be serving traffic.
 	slices.SortFunc(fresh, func(a, b string) int {
 		return cmp.Or(cmp.Compare(len(r.remembered[b]), len(r.remembered[a])), strings.Compare(a, b))
 	})
@@ -172,7 +176,7 @@ func (r *Resolver) SetNames(names map[lb.TenantID][]string) {
 	for _, name := range fresh {
 		tenant := owners[name]
 		if has[tenant]++; has[tenant] > r.o.PerTenant {
-			r.excess[name] = fmt.Errorf("it is not looked up, the tenant's targets have more than %d names, and others came first: use fewer names, or addresses", r.o.PerTenant)
+			r.excess[name] = fmt.Errorf("lookup skipped because the tenant's targets exceed the limit of %d DNS names; use fewer names, or use IP addresses", r.o.PerTenant)
 			continue
 		}
 		r.begin(name, tenant)
@@ -180,7 +184,7 @@ func (r *Resolver) SetNames(names map[lb.TenantID][]string) {
 	r.metrics.names.Set(float64(len(r.names)))
 }
 
-// begin follows a name; r.mu is held.
+// track starts resolving a name. The caller must hold r.mu.
 func (r *Resolver) begin(name string, tenant lb.TenantID) {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &state{stop: stop, tenant: tenant, seen: map[netip.Addr]time.Time{}}
@@ -194,7 +198,7 @@ func (r *Resolver) begin(name string, tenant lb.TenantID) {
 	go r.follow(ctx, name, s)
 }
 
-// ownersOf says for whom each name is looked up: of those that want it, who wants the fewest names.
+// ownersOf assigns each name to a tenant. A shared name goes to the tenant with the fewest names.
 func ownersOf(names map[lb.TenantID][]string) map[string]lb.TenantID {
 	out := map[string]lb.TenantID{}
 	for tenant, of := range names {
@@ -208,16 +212,15 @@ func ownersOf(names map[lb.TenantID][]string) map[string]lb.TenantID {
 	return out
 }
 
-// Addresses returns what is known now: each name's addresses, sorted, each once;
-// names of which nothing is known are missing. It is never changed afterwards,
-// and the same map as before if nothing changed.
+// Addresses returns the sorted, unique addresses of each name. Names without addresses are omitted.
+// The map is immutable, and the same map is returned until an address changes.
 func (r *Resolver) Addresses() map[string][]netip.Addr {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.known()
 }
 
-// known is what Addresses gives out; r.mu is held.
+// snapshot implements Addresses. The caller must hold r.mu.
 func (r *Resolver) known() map[string][]netip.Addr {
 	if r.addresses == nil {
 		r.addresses = make(map[string][]netip.Addr, len(r.names))
@@ -230,10 +233,12 @@ func (r *Resolver) known() map[string][]netip.Addr {
 	return r.addresses
 }
 
-// Changed receives a value when Addresses or Err has something new to say. It has a buffer of one: values coalesce, none is lost.
+// Changed returns a channel that is signaled when a lookup changes the result of Addresses or Err.
+// Signals are coalesced.
 func (r *Resolver) Changed() <-chan struct{} { return r.changed }
 
-// Err is why the last lookup of a name failed, or why there is none; nil if it succeeded, none has ended, or nobody wants the name.
+// Err returns why the last lookup of a name failed or was skipped. It returns nil if the lookup
+// succeeded, none has finished, or the name was not requested.
 func (r *Resolver) Err(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -243,7 +248,7 @@ func (r *Resolver) Err(name string) error {
 	return r.excess[name]
 }
 
-// Close stops following. Lookups in flight end soon, unheard.
+// Close writes pending changes to the cache file and cancels all lookups without waiting for them.
 func (r *Resolver) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -256,7 +261,7 @@ func (r *Resolver) Close() {
 	}
 }
 
-// follow looks a name up until ctx ends.
+// poll resolves a name periodically until ctx is done.
 func (r *Resolver) follow(ctx context.Context, name string, s *state) {
 	failures := 0
 	timer := time.NewTimer(0)
@@ -304,7 +309,7 @@ func (r *Resolver) lookup(ctx context.Context, name string) ([]netip.Addr, error
 	return found, err
 }
 
-// settle takes an answer into account, and says whether anything is known of the name.
+// recordResult applies the result of a lookup and reports whether the name has any addresses.
 func (r *Resolver) settle(name string, s *state, found []netip.Addr, err error) bool {
 	now := time.Now()
 	r.mu.Lock()
@@ -318,13 +323,13 @@ func (r *Resolver) settle(name string, s *state, found []netip.Addr, err error) 
 	}
 	s.err = err
 	if err != nil {
-		r.o.Logger.Debug("name can't be looked up", "name", name, "err", err)
+		r.o.Logger.Debug("DNS lookup failed", "name", name, "err", err)
 		return len(s.addresses) > 0
 	}
 	s.learn(found, now)
 	maps.DeleteFunc(s.seen, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > r.o.Hold })
 	if before := s.addresses; s.settle() {
-		r.o.Logger.Debug("addresses of a name changed", "name", name, "addresses", s.addresses, "before", before)
+		r.o.Logger.Debug("resolved addresses changed", "name", name, "addresses", s.addresses, "previous", before)
 		r.addresses = nil
 		r.save()
 		r.tell()
@@ -332,7 +337,6 @@ func (r *Resolver) settle(name string, s *state, found []netip.Addr, err error) 
 	return len(s.addresses) > 0
 }
 
-// tell says that something changed.
 func (r *Resolver) tell() {
 	select {
 	case r.changed <- struct{}{}:
@@ -340,7 +344,8 @@ func (r *Resolver) tell() {
 	}
 }
 
-// learn notes addresses of an answer. Of too many it keeps the last seen, and of those what is used already.
+// markSeen records the addresses in a DNS answer. Above maxAddresses it keeps the most recently
+// seen, and breaks ties in favor of addresses already in use.
 func (s *state) learn(found []netip.Addr, now time.Time) {
 	for _, a := range found {
 		if a = a.Unmap().WithZone(""); a.IsValid() {
@@ -362,7 +367,7 @@ func (s *state) learn(found []netip.Addr, now time.Time) {
 	}
 }
 
-// settle says whether the name stands for something else now.
+// updateAddresses rebuilds s.addresses from s.seen and reports whether it changed.
 func (s *state) settle() bool {
 	next := slices.SortedFunc(maps.Keys(s.seen), netip.Addr.Compare)
 	if slices.Equal(next, s.addresses) {

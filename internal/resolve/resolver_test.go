@@ -16,12 +16,12 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-var errAway = errors.New("name server is away")
+var errAway = errors.New("DNS server is unreachable")
 
-// zone is a name server of one's own.
+// fakeDNS simulates a DNS server.
 type zone struct {
 	takes time.Duration
-	// hangs: names that it doesn't know time out.
+	// hangs makes lookups of unknown names time out.
 	hangs bool
 
 	mu       sync.Mutex
@@ -78,12 +78,12 @@ func (z *zone) count(name string) int {
 	return z.asked[name]
 }
 
-// shop is the tenant that wants these names.
+// singleTenant assigns all names to one tenant.
 func shop(names ...string) map[lb.TenantID][]string {
 	return map[lb.TenantID][]string{"shop": names}
 }
 
-// story runs f with a Resolver in a bubble in which time costs nothing.
+// withResolver runs f with a Resolver, a fake DNS server and a fake clock.
 func story(t *testing.T, o Options, f func(t *testing.T, r *Resolver, z *zone)) {
 	synctest.Test(t, func(t *testing.T) {
 		z := &zone{names: map[string][]netip.Addr{}, asked: map[string]int{}}
@@ -97,7 +97,7 @@ func story(t *testing.T, o Options, f func(t *testing.T, r *Resolver, z *zone)) 
 	})
 }
 
-// pass lets time go by, and what is due at its end happen.
+// advance moves the fake clock forward and waits for the work that became due.
 func pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -110,7 +110,7 @@ func want(t *testing.T, r *Resolver, name string, addresses ...string) {
 		got = append(got, a.String())
 	}
 	if !slices.Equal(got, addresses) {
-		t.Errorf("%s stands for %v, want %v", name, got, addresses)
+		t.Errorf("%s resolved to %v, want %v", name, got, addresses)
 	}
 }
 
@@ -131,11 +131,11 @@ func TestANameIsLookedUpAtOnceAndFollowed(t *testing.T) {
 		before := r.Addresses()
 		pass(time.Minute)
 		if now := r.Addresses(); fmt.Sprintf("%p", now) != fmt.Sprintf("%p", before) {
-			t.Error("nothing changed, and yet it is another map")
+			t.Error("Addresses returned a new map although nothing changed")
 		}
 		select {
 		case <-r.Changed():
-			t.Error("nothing changed, and yet it says so")
+			t.Error("Changed was signaled although nothing changed")
 		default:
 		}
 	})
@@ -155,7 +155,7 @@ func TestAnswersThatTakeTurnsAreOneSet(t *testing.T) {
 			want(t, r, "elb.example", "10.0.0.1", "10.0.0.2")
 		}
 		if len(r.Changed()) > 0 {
-			t.Error("it changed")
+			t.Error("Changed was signaled although the answers only rotated")
 		}
 	})
 }
@@ -169,16 +169,16 @@ func TestAFailureTakesNothingAway(t *testing.T) {
 		z.goAway(true)
 		pass(time.Hour)
 		want(t, r, "elb.example", "10.0.0.1")
-		<-r.Changed() // Err has something to say.
+		<-r.Changed() // The new lookup error is signaled too.
 		if err := r.Err("elb.example"); !errors.Is(err, errAway) {
-			t.Errorf("got %v", err)
+			t.Errorf("Err() = %v, want errUnreachable", err)
 		}
 		z.set("elb.example", "10.0.0.9")
 		z.goAway(false)
 		pass(34 * time.Second)
 		want(t, r, "elb.example", "10.0.0.9")
 		if err := r.Err("elb.example"); err != nil {
-			t.Errorf("got %v", err)
+			t.Errorf("Err() = %v, want nil", err)
 		}
 	})
 }
@@ -188,11 +188,11 @@ func TestANameThatNobodyKnowsYetIsTriedSooner(t *testing.T) {
 		r.SetNames(shop("elb.example"))
 		pass(20 * time.Second)
 		if n := z.count("elb.example"); n < 4 || n > 6 {
-			t.Errorf("asked %d times in 20 s", n)
+			t.Errorf("got %d lookups in 20s, want 4 to 6", n)
 		}
 		pass(time.Hour)
 		if n := z.count("elb.example"); n > 150 {
-			t.Errorf("asked %d times in an hour", n)
+			t.Errorf("got %d lookups in an hour, want at most 150", n)
 		}
 		z.set("elb.example", "10.0.0.1")
 		pass(34 * time.Second)
@@ -214,10 +214,10 @@ func TestForgottenNamesAreNotFollowed(t *testing.T) {
 		want(t, r, "b.example", "10.0.0.2")
 		pass(time.Minute)
 		if n := z.count("a.example"); n != 1 {
-			t.Errorf("asked %d times for a forgotten name", n)
+			t.Errorf("got %d lookups of the removed name, want 1", n)
 		}
 		if n := z.count("b.example"); n < 6 || n > 8 {
-			t.Errorf("asked %d times in a minute", n)
+			t.Errorf("got %d lookups in a minute, want 6 to 8", n)
 		}
 	})
 }
@@ -232,11 +232,11 @@ func TestLookupsAreBoundedInNumberAndTime(t *testing.T) {
 		r.SetNames(shop(names...))
 		pass(11 * time.Second)
 		if z.max != 5 {
-			t.Errorf("%d at once, want 5", z.max)
+			t.Errorf("got %d concurrent lookups, want 5", z.max)
 		}
 		for _, name := range names {
 			if z.count(name) == 0 {
-				t.Errorf("%s was not asked for", name)
+				t.Errorf("%s was never looked up", name)
 			}
 		}
 	})
@@ -279,6 +279,6 @@ func TestTheHostsOwnResolver(t *testing.T) {
 	r.SetNames(shop("localhost"))
 	<-r.Changed()
 	if got := r.Addresses()["localhost"]; !slices.Contains(got, netip.MustParseAddr("127.0.0.1")) {
-		t.Errorf("localhost stands for %v", got)
+		t.Errorf("localhost resolved to %v, want it to include 127.0.0.1", got)
 	}
 }

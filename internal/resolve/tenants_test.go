@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// silent are n names that nobody answers for.
+// unknownNames returns n names that the fake DNS server does not know.
 func silent(tenant string, n int) []string {
 	var out []string
 	for i := range n {
@@ -21,8 +21,9 @@ func silent(tenant string, n int) []string {
 	return out
 }
 
-// The zone answers for names of its own at once; every other lookup times out. Few names, so that there are few
-// goroutines: the race detector's runtime ends at times, by a check of its own, where thousands begin and end at once.
+// Known names resolve immediately and all others time out. The low name limit keeps the number of
+// goroutines small, because the race detector sometimes crashes when thousands start and exit at
+// once.
 func TestNamesThatTimeOutHoldUpNobodyElse(t *testing.T) {
 	for _, floods := range []int{1, 6} {
 		t.Run(fmt.Sprint(floods), func(t *testing.T) {
@@ -68,13 +69,13 @@ func TestATenantHasSoManyNamesAndNoMore(t *testing.T) {
 		want(t, r, "b.example", "10.0.0.1")
 		want(t, r, "c.example", "10.0.0.1")
 		if err := r.Err("a.example"); err == nil {
-			t.Error("nobody says why")
+			t.Error("Err() = nil for a name over the limit, want an error")
 		}
 		r.SetNames(shop("a.example", "c.example"))
 		pass(time.Second)
 		want(t, r, "a.example", "10.0.0.1")
 		if err := r.Err("a.example"); err != nil {
-			t.Errorf("got %v", err)
+			t.Errorf("Err() = %v, want nil", err)
 		}
 	})
 }
@@ -94,13 +95,13 @@ func TestAddressesOfANameAreBounded(t *testing.T) {
 		first := r.Addresses()["elb.example"]
 		pass(time.Minute)
 		if now := r.Addresses()["elb.example"]; len(now) != maxAddresses || !slices.Equal(now, first) {
-			t.Errorf("%d addresses, or others than before", len(now))
+			t.Errorf("got %d addresses, want the same maxAddresses addresses as before", len(now))
 		}
 		for i := range 20 {
 			answer(3+i, 1000)
 			pass(11 * time.Second)
 			if n := len(r.Addresses()["elb.example"]); n > maxAddresses {
-				t.Errorf("%d addresses", n)
+				t.Errorf("got %d addresses, want at most maxAddresses", n)
 			}
 		}
 	})

@@ -11,7 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Apply implements dataplane.Dataplane: what is new first, then what takes its place, then what goes.
+// Apply implements dataplane.Dataplane. It creates and updates objects before it removes the ones
+// they replace.
 func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Changes) (dataplane.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return dataplane.Outcome{}, err
@@ -78,7 +79,7 @@ func (d *Dataplane) applyGroups(changes []lb.GroupChange) (stale map[*table]stru
 	return stale, settle
 }
 
-// staleByHealth adds to stale the tables that a change of verdicts concerns.
+// markStaleByHealth adds the tables that are affected by the health changes to stale.
 func (d *Dataplane) staleByHealth(changes []lb.HealthChange, stale map[*table]struct{}) {
 	addresses := map[lb.Check]map[netip.Addr]struct{}{}
 	for _, c := range changes {
@@ -98,8 +99,8 @@ func (d *Dataplane) staleByHealth(changes []lb.HealthChange, stale map[*table]st
 	}
 }
 
-// setPool makes or changes a pool. Where its group or port differs another pool takes its place, and its
-// frontends start anew with it.
+// setPool creates or updates a pool. If the group or port changed, it replaces the pool and its
+// frontends.
 func (d *Dataplane) setPool(c lb.PoolChange) {
 	key := poolKey{c.Tenant, c.ID}
 	old := d.pools[key]
@@ -137,7 +138,7 @@ func (d *Dataplane) dropPool(key poolKey) {
 	p := d.pools[key]
 	switch {
 	case p == nil:
-	case len(p.frontends) > 0: // A Program without its pool is not whole; its frontends follow the pool that will come.
+	case len(p.frontends) > 0: // The Config is inconsistent. Keep an empty pool for the frontends that still refer to it.
 		d.setPool(lb.PoolChange{Tenant: key.tenant, ID: key.id, New: &lb.Pool{ID: key.id}})
 	default:
 		delete(d.pools, key)
@@ -145,14 +146,14 @@ func (d *Dataplane) dropPool(key poolKey) {
 	}
 }
 
-// forgetGroups lets go of groups that have left the Program, once they have no connections.
+// pruneGroups deletes groups that were removed from the Config and have no connections left.
 func (d *Dataplane) forgetGroups() {
 	for key := range d.ended {
 		g := d.groups[key]
 		switch {
 		case g == nil:
 			delete(d.ended, key)
-		case len(g.tables) > 0 || len(g.view.members) > 0: // It is back.
+		case len(g.tables) > 0 || len(g.view.members) > 0: // The group is in use again.
 			delete(d.ended, key)
 		default:
 			d.sweep(g, g.view)
@@ -167,7 +168,7 @@ func (d *Dataplane) forgetGroups() {
 func (d *Dataplane) setFrontend(next *lb.Frontend) {
 	old, key := d.frontends[next.ID], poolKey{next.ID.Tenant, next.Pool}
 	p := d.pools[key]
-	if p == nil { // A Program without its pool is not whole; clients are refused as with no member.
+	if p == nil { // The Config is inconsistent. Use an empty pool, which rejects all clients.
 		p = d.newPool(key, &lb.Pool{ID: next.Pool})
 	}
 	switch {
@@ -182,8 +183,9 @@ func (d *Dataplane) setFrontend(next *lb.Frontend) {
 	}
 }
 
-// replace has another frontend take old's place, at its listener too. old's
-// connections go on for good if they go where p's go, else for their pool's DrainTimeout.
+// replace moves a frontend to pool p. If p has the same group and port as the old pool, open
+// connections are unaffected. Otherwise a new frontend takes over the listener and the old one
+// drains.
 func (d *Dataplane) replace(old *frontend, next *lb.Frontend, p *pool) {
 	was, is := old.config.Load().pool, p.config.Load()
 	if c := was.config.Load(); c.Group == is.Group && c.Port == is.Port {
@@ -228,7 +230,8 @@ func (d *Dataplane) closeListener(s lb.Socket) {
 	}
 }
 
-// applyListeners opens what is new and tries again what could not be opened; it returns how many it opened.
+// applyListeners opens new listeners and retries those that failed earlier. It returns the number
+// of listeners opened.
 func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 	for s, u := range d.ending {
 		if u.over() {
@@ -248,7 +251,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 			d.listeners[c.Socket] = l
 			d.unbound[l] = lb.Problem{}
 		}
-		// Today a socket has one frontend; were there more, the first would be served.
+		// A socket currently has exactly one frontend.
 		l.front.Store(d.frontends[c.New.Frontends[0]])
 	}
 	for l := range d.unbound {
@@ -274,7 +277,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 			continue
 		}
 		if d.unbound[l] != p {
-			d.log.Info("frontend refused", "tenant", f.id.Tenant, "loadbalancer", f.id.LoadBalancer, "socket", l.socket.String(), "reason", p.Reason, "err", err)
+			d.log.Info("failed to open listener for frontend", "tenant", f.id.Tenant, "loadbalancer", f.id.LoadBalancer, "socket", l.socket.String(), "reason", p.Reason, "err", err)
 		}
 		d.unbound[l] = p
 	}
@@ -284,7 +287,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 func (d *Dataplane) outcome(c lb.Changes, opened int) dataplane.Outcome {
 	o := dataplane.Outcome{How: dataplane.None}
 	if !c.Empty() || opened > 0 {
-		o.How, o.Because = dataplane.Hot, cmp.Or(c.String(), fmt.Sprintf("%d listeners that could not be opened before", opened))
+		o.How, o.Because = dataplane.Hot, cmp.Or(c.String(), fmt.Sprintf("%d listeners opened on retry", opened))
 	}
 	for _, p := range d.unbound {
 		if p.Reason != "" {

@@ -14,12 +14,12 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Name is the word for this data plane in flags, reports and metrics.
+// Name identifies this data plane in flags, reports and metrics.
 const Name = "builtin"
 
 var errClosed = errors.New("the data plane is closed")
 
-// Dataplane serves a Program in this process.
+// Dataplane proxies traffic in this process according to an lb.Config.
 type Dataplane struct {
 	o         Options
 	log       *slog.Logger
@@ -30,25 +30,27 @@ type Dataplane struct {
 	buffers   sync.Pool
 	pipes     pipes
 	datagrams sync.Pool
-	// flows counts those of UDP, tenantFlows has them by lb.TenantID, in a *tenantFlows each.
+	// flows counts all UDP flows. tenantFlows maps each lb.TenantID to its *tenantFlows.
 	flows       atomic.Int64
 	tenantFlows sync.Map
-	// fewFiles and failedAccept keep the log short.
+	// exhaustionLog and acceptErrorLog rate-limit error logs.
 	fewFiles, failedAccept rate.Sometimes
-	// remain is what the predecessor has open.
+	// predecessor counts the connections that are still open in the old process after a hot restart.
 	remain atomic.Pointer[dataplane.Open]
 	// running counts accept loops and connections.
 	running sync.WaitGroup
 
-	// mu is held by Apply and Close, never on the way of a connection.
+	// mu guards the fields below. It is never taken on the connection path.
 	mu     sync.Mutex
 	closed bool
-	// inherited are sockets of the predecessor; inheriting: datagrams are not read yet; yielded: a successor has the sockets.
+	// inherited holds the unclaimed sockets of the old process. inheriting is true between Inherit
+	// and Adopt, while UDP reads are paused. yielded is true once a new process has taken over the
+	// sockets.
 	inherited           map[bound]int
 	inheriting, yielded bool
 	health              lb.Health
 	groups              map[groupKey]*group
-	// ended groups have left the Program and may have open connections.
+	// removedGroups are no longer in the Config but may still have open connections.
 	ended     map[groupKey]struct{}
 	targets   map[targetKey]*target
 	tables    map[lb.TableKey]*table
@@ -56,7 +58,7 @@ type Dataplane struct {
 	pools     map[poolKey]*pool
 	frontends map[lb.FrontendID]*frontend
 	listeners map[lb.Socket]*listener
-	// ending are the sockets that have left the Program and still serve UDP flows.
+	// drainingUDP holds sockets that are no longer in the Config but still have flows.
 	ending map[lb.Socket]*datagrams
 	// unbound are the listeners that could not be opened yet.
 	unbound map[*listener]lb.Problem
@@ -64,7 +66,7 @@ type Dataplane struct {
 
 var _ dataplane.Dataplane = (*Dataplane)(nil)
 
-// New returns a data plane that serves nothing yet.
+// New returns a data plane with an empty configuration.
 func New(o Options) *Dataplane {
 	o = o.complete()
 	return &Dataplane{
@@ -96,8 +98,9 @@ func New(o Options) *Dataplane {
 // Name implements dataplane.Dataplane.
 func (*Dataplane) Name() string { return Name }
 
-// Recover finds nothing running, since this data plane lives and dies with its process, but for addresses that a
-// process before it put on this host.
+// Recover implements dataplane.Dataplane. It reports every frontend as missing, because listeners
+// do not outlive their process. Host addresses do, so it records them for the next Apply to clean
+// up.
 func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.Drift, error) {
 	var drift dataplane.Drift
 	if lastGood == nil {
@@ -119,15 +122,16 @@ func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.
 // Changed implements dataplane.Dataplane.
 func (d *Dataplane) Changed() <-chan struct{} { return d.leaving.changed }
 
-// Observe implements dataplane.Dataplane. Its cost follows what drains, not what is served.
+// Observe implements dataplane.Dataplane. Its cost is proportional to the number of draining
+// objects.
 func (d *Dataplane) Observe() dataplane.Observation {
 	o := d.leaving.observe()
 	d.addRemain(&o)
 	return o
 }
 
-// Close closes all listeners, waits for open connections until ctx ends, and
-// cuts what is left. It returns ctx's cause if it had to cut.
+// Close closes all listeners and waits for open connections to end. If ctx is done first, Close
+// resets the remaining connections and returns the context's cause.
 func (d *Dataplane) Close(ctx context.Context) error {
 	d.mu.Lock()
 	d.closed = true

@@ -6,7 +6,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Reasons of Problems, as the API's conditions have them.
+// Problem reasons. They must match the condition reasons of the API.
 const (
 	reasonNotSupported     = "NotSupported"
 	reasonPending          = "Pending"
@@ -15,8 +15,8 @@ const (
 	reasonAddressNotLocal  = "AddressNotLocal"
 )
 
-// Check names what can't be expressed: the frontends that can't be served, each with the first
-// cause found, and those that are served without something.
+// Check implements dataplane.Dataplane. It returns at most one Problem per frontend: the first
+// unsupported setting that prevents serving it, or else a setting that is ignored.
 func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
@@ -27,7 +27,7 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 		}
 		if p != nil && p.KeepClient {
 			without := problem(f.ID, "spec.proxy.clientAddress", reasonNotSupported,
-				"data plane builtin shows members its own address; set proxyProtocol if they must know the client's, or use a class with data plane nftables")
+				"the builtin data plane cannot preserve the client source IP; use the PROXY protocol, or a class with the nftables data plane")
 			without.Effect = lb.ServedWithout
 			out = append(out, without)
 		}
@@ -38,13 +38,13 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 func inexpressible(f *lb.Frontend, p *lb.Pool) (field, message string) {
 	switch {
 	case f.ID.Protocol != lb.TCP && f.ID.Protocol != lb.UDP:
-		return "spec.ports.protocol", fmt.Sprintf("data plane builtin serves TCP and UDP, not %s; use one of these, or a class with another data plane", f.ID.Protocol)
+		return "spec.ports.protocol", fmt.Sprintf("the builtin data plane does not support protocol %s; use TCP or UDP, or a class with another data plane", f.ID.Protocol)
 	case f.ID.Protocol == lb.UDP && f.ProxyProtocol != 0:
-		return "spec.proxyProtocol", "data plane builtin sends no PROXY header over UDP; leave proxyProtocol out, or serve this port from another LoadBalancer"
+		return "spec.proxyProtocol", "the builtin data plane does not support the PROXY protocol over UDP; disable it, or move this port to another load balancer"
 	case f.ProxyProtocol < 0 || f.ProxyProtocol > 2:
-		return "spec.proxyProtocol", fmt.Sprintf("PROXY protocol version %d is not known; use 1 or 2", f.ProxyProtocol)
+		return "spec.proxyProtocol", fmt.Sprintf("unsupported PROXY protocol version %d; use 1 or 2", f.ProxyProtocol)
 	case p != nil && !checkable(p.Check.Kind):
-		return "spec.healthCheck.type", fmt.Sprintf("health check %s is not known; use TCP, HTTP, HTTPS or None", p.Check.Kind)
+		return "spec.healthCheck.type", fmt.Sprintf("unsupported health check type %s; use TCP, HTTP, HTTPS or None", p.Check.Kind)
 	}
 	return "", ""
 }

@@ -9,23 +9,25 @@ import (
 	"fairlead.dev/fairlead/internal/proxyproto"
 )
 
-// conn is a client's connection and, once there is one, its way on to a member.
+// conn is a client's TCP connection and, once dialed, the upstream connection to its target.
 type conn struct {
 	client *sock
 	from   netip.AddrPort
 	front  *frontend
-	// inFront and inMember keep it in the lists of those two.
+	// frontendLink and targetLink are the entries in the session lists of the frontend and the
+	// target.
 	inFront, inMember tie
-	// active is when bytes last moved, while idle connections are to be closed.
+	// lastActive is the time of the last transfer. It is updated only if an idle timeout is set.
 	active atomic.Int64
 
-	// dead: both ends are closed, or will be as soon as there are two.
+	// closed is true once the connection has ended. An upstream socket that connects later is closed
+	// immediately.
 	dead   atomic.Bool
 	mu     sync.Mutex
 	target *sock
 }
 
-// serve carries one client from accept to end.
+// serve proxies an accepted connection until it ends.
 func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	defer d.running.Done()
 	client, err := newSock(fd)
@@ -36,7 +38,7 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	c.inFront.of, c.inMember.of = c, c
 	for c.front = l.front.Load(); c.front == nil || !c.front.admit(&c.inFront); {
 		next := l.front.Load()
-		if next == c.front { // It has retired and none took its place.
+		if next == c.front { // The frontend was retired without a replacement.
 			client.reset()
 			return
 		}
@@ -62,7 +64,7 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	d.relay(c, m, config.IdleTimeout)
 }
 
-// clientOf is a client's address as Frontend.Sources and hashes know it.
+// unmapClient converts an IPv4-mapped client address to IPv4, so that it matches Frontend.Sources.
 func clientOf(a netip.AddrPort) netip.AddrPort {
 	if a.Addr().Is4In6() {
 		return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
@@ -73,7 +75,7 @@ func clientOf(a netip.AddrPort) netip.AddrPort {
 func (c *conn) over() bool         { return c.dead.Load() }
 func (c *conn) through() *frontend { return c.front }
 
-// reach connects to a member, and says there who is proxied.
+// dial connects to a target and sends the PROXY protocol header if one is configured.
 func (c *conn) reach(d *Dataplane, m *member, to netip.AddrPort) (result string) {
 	if !m.admit(&c.inMember) {
 		return declined
@@ -96,7 +98,8 @@ func (c *conn) reach(d *Dataplane, m *member, to netip.AddrPort) (result string)
 	return d.judge(to, err)
 }
 
-// reaches has c go on to target; false if c was cut meanwhile, target is closed then.
+// setUpstream attaches the upstream socket to c. If c was aborted during the dial, it closes the
+// socket and returns false.
 func (c *conn) reaches(target *sock) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +111,7 @@ func (c *conn) reaches(target *sock) bool {
 	return true
 }
 
-// cut resets both ends: neither shall take what it has for the whole.
+// abort resets both sockets, so that neither peer mistakes a truncated stream for a complete one.
 func (c *conn) cut() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +122,7 @@ func (c *conn) cut() {
 	}
 }
 
-// finish closes both ends after all has been said.
+// finish closes both sockets gracefully.
 func (c *conn) finish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +131,7 @@ func (c *conn) finish() {
 	c.target.Close()
 }
 
-// watchIdle closes c once no byte has moved for limit; stop ends the watch.
+// watchIdle closes c once it has been idle for limit. The returned function stops the timer.
 func (c *conn) watchIdle(limit time.Duration) (stop func()) {
 	c.active.Store(moment())
 	var mu sync.Mutex

@@ -8,41 +8,43 @@ import (
 	"time"
 )
 
-// Results of a connect, as metrics have them.
+// Dial results, used as metric label values.
 const (
 	connected   = "ok"
 	refused     = "refused"
 	timedOut    = "timeout"
 	unreachable = "unreachable"
-	// resetAtOnce: connected, and reset before the member said anything.
+	// earlyReset means that the target accepted the connection but reset it before sending data.
 	resetAtOnce = "reset"
-	// noResources: this host's fault, not the member's.
+	// noResources means that this host ran out of file descriptors, memory or ports.
 	noResources = "local"
 )
 
 var results = []string{connected, refused, timedOut, unreachable, resetAtOnce, noResources}
 
-// scarcePause is the wait before the next attempt when this host has no files left.
+// exhaustionBackoff is the delay before the next dial when this host is out of resources.
 const scarcePause = 10 * time.Millisecond
 
-// Why a client is turned away, as metrics have it.
+// Reasons for rejecting a client, used as metric label values.
 const (
 	noMembers    = "no_members"
 	notConnected = "not_connected"
 	notAllowed   = "not_allowed"
 )
 
-// declined is no result: the member drains, or the client is gone.
+// declined means that the target is draining or the session was aborted. It does not count as a
+// dial attempt.
 const declined = ""
 
-// caller wants to reach a member: a TCP connection, or a UDP flow.
+// dialer is a session that can connect to a target.
 type caller interface {
 	carried
-	// reach has the member count it and goes to it. Any result but connected leaves no trace at the member.
+	// dial registers the session with m and connects to it. The session stays registered only if the
+	// result is connected.
 	reach(d *Dataplane, m *member, to netip.AddrPort) (result string)
 }
 
-// attempts is how often, and on whom, a connection was tried.
+// attempts tracks the remaining dial attempts of a session and the targets it has tried.
 type attempts struct {
 	left  int
 	tried []*member
@@ -57,8 +59,8 @@ func (a *attempts) has(m *member) bool {
 	return false
 }
 
-// connect finds a member for c and goes to it; nil if none takes it. The
-// member counts c from before the connect; the caller dismisses c.
+// connect selects a target for c and dials it. It returns nil if all attempts fail. Otherwise the
+// caller must remove c from the returned target when the session ends.
 func (d *Dataplane) connect(c caller, from netip.AddrPort, p *pool) *member {
 	var first [DefaultConnectAttempts]*member
 	a := attempts{left: d.o.ConnectAttempts, tried: first[:0]}
@@ -69,7 +71,7 @@ func (d *Dataplane) connect(c caller, from netip.AddrPort, p *pool) *member {
 			return m
 		}
 		if a.left > 0 && !c.over() && (p.config.Load() != config || config.table.state.Load() != state) {
-			continue // The members have changed meanwhile.
+			continue // The targets changed, so retry with the new table.
 		}
 		because := notConnected
 		if len(state.members) == 0 {
@@ -80,7 +82,8 @@ func (d *Dataplane) connect(c caller, from netip.AddrPort, p *pool) *member {
 	}
 }
 
-// try goes through the members in the order of c's flow, those that failed just now last.
+// tryTargets dials the targets in table order until one succeeds. Targets that failed recently are
+// tried last.
 func (d *Dataplane) try(c caller, from netip.AddrPort, p *poolConfig, s *tableState, a *attempts) *member {
 	var last []*member
 	for i := range s.table.Order(p.Hash.Of(from)) {
@@ -107,7 +110,7 @@ func (d *Dataplane) try(c caller, from netip.AddrPort, p *poolConfig, s *tableSt
 	return nil
 }
 
-// reach has c go to m; false if that is to be tried elsewhere.
+// dial makes one attempt to connect c to m and reports whether it succeeded.
 func (d *Dataplane) reach(c caller, m *member, port uint16, a *attempts) bool {
 	if a.has(m) {
 		return false
@@ -138,20 +141,22 @@ func (d *Dataplane) reach(c caller, m *member, port uint16, a *attempts) bool {
 }
 
 const (
-	// early is how soon after the connect a reset says that a member takes connections and can't serve them.
+	// A reset within earlyResetWindow of the dial suggests that the target accepts connections but
+	// cannot serve them.
 	early = time.Second
-	// resetsInARow are enough to have it tried last, though clients spoke first and so may have provoked them.
+	// earlyResetThreshold is the number of consecutive early resets after which a target is penalized
+	// even though the clients sent data, which may have caused the resets.
 	resetsInARow = 3
 )
 
-// heard: the member speaks.
+// clearResets clears the count of early resets. It is called when the target sends data.
 func (m *member) heard() {
 	if m.resets.Load() != 0 {
 		m.resets.Store(0)
 	}
 }
 
-// resetEarly takes in that a member reset a connection of which it had said nothing.
+// recordEarlyReset records that a target reset a connection before sending any data.
 func (d *Dataplane) resetEarly(m *member, c *conn, clientSpoke bool, after time.Duration) {
 	d.o.Suspect(m.target.member.Address)
 	if after > early {
@@ -164,17 +169,18 @@ func (d *Dataplane) resetEarly(m *member, c *conn, clientSpoke bool, after time.
 	}
 }
 
-// judge says what became of a connect and makes its failure known.
+// recordDialResult classifies a dial error. If the target is at fault, it penalizes the target and
+// notifies the health checker.
 func (d *Dataplane) judge(address netip.AddrPort, err error) string {
 	switch {
 	case err == nil:
 		return connected
 	case scarce(err), errors.Is(err, syscall.EADDRNOTAVAIL):
 		d.fewFiles.Do(func() {
-			d.log.Error("connecting to a member failed for want of files or ports on this host", "member", address.String(), "err", err)
+			d.log.Error("failed to connect to target: this host is out of file descriptors, memory or ephemeral ports", "target", address.String(), "err", err)
 		})
 		return noResources
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // it takes no connection at this port
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // Only this port is affected.
 		d.penalties.add(address, refusedPenalty)
 		d.o.Suspect(address.Addr())
 		return refused

@@ -1,48 +1,51 @@
-// Package builtin is the data plane in plain Go: it turns an lb.Program into
-// listening sockets and relayed connections and flows, for TCP and UDP over IPv4 and IPv6, without privileges.
+// Package builtin implements a userspace data plane. It proxies TCP and UDP over IPv4 and IPv6 and
+// needs no privileges.
 //
-//	client ─▶ listener ─▶ frontend ─▶ pool ─▶ table ─▶ member ─▶ target
-//	          (a socket)  (its conns) (port)  (Maglev) (its conns)
+//	client ─▶ listener ─▶ frontend ─▶ pool ─▶ table ─▶ target
 //
-// Everything on the way of a connection is read through atomic pointers, so
-// that Apply swaps a part without a lock on the way of others:
+// Connections read their configuration through atomic pointers, so Apply never blocks them. Apply
+// publishes new objects before it retires old ones. A connection that picks a draining target from
+// an outdated table is declined and picks again.
 //
-//   - A listener is opened when its socket enters the Program and closed when it
-//     leaves, and by nothing else. Its frontend can be exchanged beneath it.
-//   - A frontend holds the connections that came by it. When its LoadBalancer goes,
-//     or its pool moves to another group or port, that frontend retires: its
-//     connections live until the pool's DrainTimeout, then they are cut.
-//   - A table is shared by all pools with the same lb.TableKey and built when the
-//     first connection needs it: a member's change costs one pointer for each table.
-//   - A member holds its connections over all pools of its group, from the moment
-//     when it was selected, before the connect: when it drains, none is overlooked.
+// A listener stays open for as long as its socket is in the Config, even if its frontend is
+// replaced. A frontend tracks the connections that it accepted. It is retired when its LoadBalancer
+// is deleted or its pool changes group or port, and its connections are then reset after the pool's
+// DrainTimeout.
 //
-// Apply publishes first what new connections shall use and then takes away what
-// they shall not. A connection that still comes with the old table is turned
-// away by the member and looks again.
+// Pools with the same lb.TableKey share a lookup table, which is built on first use. A target
+// tracks its connections across all pools of its group. Tracking starts before the dial, so a drain
+// cannot miss a connection.
 //
-// A connect that is refused or times out goes on to the next member of the
-// table's order, before the client notices. For a moment later connections try
-// that member last, and health is told.
+// # TCP
 //
-// The kernel accepts a client before we see it, so a client without a member to
-// go to, or from outside the frontend's Sources, is reset right after it was accepted, not refused.
+// If a dial fails, the proxy transparently retries the next target in table order. It also notifies
+// the health checker and tries the failed target last for a short time.
 //
-// UDP has flows: a client's address and port at a frontend, each with a socket of
-// its own to its member. One goroutine for each listener takes clients' datagrams,
-// in their order, and never waits for a member; one for each flow takes the answers.
-// A flow looks at its member again when table or verdicts have changed: one that is
-// dead, refuses or was removed it leaves at the next datagram, one that drains not
-// before it is drained out. A removed frontend's socket stays open for the flows
-// that it has, until they are idle or its pool's DrainTimeout ends them; datagrams of
-// others are dropped, as are those without a member, from outside Sources, and those
-// that the member's socket doesn't take. Flows are bounded; beyond, one that was quiet for long ends for a new one.
+// The kernel completes the handshake before the proxy sees a client. A client that has no available
+// target, or is outside the frontend's Sources, therefore gets a reset instead of "connection
+// refused".
 //
-// An address that the Program has assigned is put on this host before its listener is opened, and taken away after its
-// last connection (hostaddr).
+// # UDP
 //
-// A successor gets the sockets (handover.go): it accepts from the same queues before this data plane closes its
-// listeners, and goes on with the flows. What is open stays here, and is counted there.
+// Each client address and port forms a flow with its own socket to a target. One goroutine per
+// listener forwards datagrams in order and never blocks on a target. One goroutine per flow
+// forwards the replies.
 //
-// What it can't do, Check says.
+// If its target is unhealthy, unreachable or removed, a flow moves on its next datagram. It stays
+// on a draining target until the drain ends. The socket of a removed frontend stays open for
+// existing flows until they become idle or DrainTimeout expires.
+//
+// A datagram is dropped if it has no frontend or target, comes from outside Sources, or cannot be
+// sent without blocking. At the flow limit, a new flow evicts an idle one.
+//
+// # Host addresses
+//
+// If a frontend sets AssignAddress, its address is added to the host before the listener opens and
+// removed after the last connection ends.
+//
+// # Hot restart
+//
+// The new process inherits the listening sockets and UDP flows, and starts accepting before the old
+// process stops. Established TCP connections stay in the old process, which reports their number to
+// the new one.
 package builtin

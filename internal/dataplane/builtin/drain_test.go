@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// pair is a service with two members that run.
+// tcpService returns a TCP service with two running targets.
 func pair(t *testing.T) (web service, m1, m2 *backend) {
 	port := freePort(t, "127.0.1.1", "127.0.1.2", "127.0.0.1")
 	m1, m2 = listen(t, "m1", at("127.0.1.1", port)), listen(t, "m2", at("127.0.1.2", port))
@@ -21,7 +21,7 @@ func pair(t *testing.T) (web service, m1, m2 *backend) {
 	}, m1, m2
 }
 
-// on connects until there is a connection to the member named.
+// connectTo opens connections until one reaches the named target.
 func on(t *testing.T, where netip.AddrPort, name string) *client {
 	t.Helper()
 	for range 1000 {
@@ -33,13 +33,13 @@ func on(t *testing.T, where netip.AddrPort, name string) *client {
 	return nil
 }
 
-// onlyOn says that new connections go to the member named alone.
+// expectOnlyTarget checks that all new connections reach the named target.
 func onlyOn(t *testing.T, where netip.AddrPort, name string) {
 	t.Helper()
 	for range 30 {
 		c := mustConnect(t, where)
 		if c.name != name {
-			t.Fatalf("went to %s, want %s only", c.name, name)
+			t.Fatalf("got target %s, want only %s", c.name, name)
 		}
 		c.Close()
 	}
@@ -56,7 +56,7 @@ func removed(web service) service {
 	return web
 }
 
-// mustBeCut waits for the reset.
+// expectReset waits for the connection to be reset.
 func (c *client) mustBeCut(t *testing.T) {
 	t.Helper()
 	if _, err := c.in.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
@@ -73,24 +73,24 @@ func TestDrainingMemberKeepsItsConnectionsUntilTheyEnd(t *testing.T) {
 	p.apply(web)
 	c := on(t, web.at, "m1")
 	if n := drainingOf(p.Observe()); n != 0 {
-		t.Errorf("%d drain although no member does", n)
+		t.Errorf("got %d draining connections before the drain, want 0", n)
 	}
 	p.apply(draining(web, 0))
 	onlyOn(t, web.at, "m2")
 	if p.draining(key) == 0 {
-		t.Error("its open connections are not counted")
+		t.Error("got 0 connections on the draining target, want at least 1")
 	}
 	if err := c.echoes(); err != nil {
 		t.Fatal(err)
 	}
-	select { // Forget what was said so far.
+	select { // Discard any pending signal.
 	case <-p.Changed():
 	default:
 	}
 	was := p.draining(key)
 	c.Close()
 	<-p.Changed()
-	poll.True(t, patience, "it is one less", func() bool { return p.draining(key) == was-1 })
+	poll.True(t, patience, "the draining connection count drops by one", func() bool { return p.draining(key) == was-1 })
 }
 
 func TestLaterBoundCountsFromTheDrain(t *testing.T) {
@@ -102,7 +102,7 @@ func TestLaterBoundCountsFromTheDrain(t *testing.T) {
 	p.apply(draining(web, 0))
 	p.apply(draining(web, time.Nanosecond))
 	c.mustBeCut(t)
-	poll.True(t, patience, "m1 is gone", func() bool { return p.draining(key) == 0 })
+	poll.True(t, patience, "m1 is drained", func() bool { return p.draining(key) == 0 })
 }
 
 func TestPoolsNewDrainTimeoutReachesWhatDrainsAlready(t *testing.T) {
@@ -129,18 +129,18 @@ func TestMemberIsCountedWhileItIsDialled(t *testing.T) {
 	c := &conn{front: p.frontends[p.now.Listeners[0].Frontends[0]]}
 	c.inMember.of = c
 	if !m.admit(&c.inMember) {
-		t.Fatal("not admitted")
+		t.Fatal("active target did not admit the connection")
 	}
 	p.apply(draining(web, 0))
 	if n := p.draining(key); n != 1 {
-		t.Errorf("%d open while a connection is on its way, want 1", n)
+		t.Errorf("got %d open connections during the dial, want 1", n)
 	}
 	if m.admit(&tie{}) {
-		t.Error("a draining member took a connection")
+		t.Error("draining target admitted a connection")
 	}
 	m.dismiss(&c.inMember)
 	if n := p.draining(key); n != 0 {
-		t.Errorf("%d open, want none", n)
+		t.Errorf("got %d open connections, want 0", n)
 	}
 }
 
@@ -162,10 +162,10 @@ func TestCountsAreOverAllPoolsOfATenantAndOfNoOther(t *testing.T) {
 	all(func(s service) service { return draining(s, 0) })
 	key := web.members[0].Key()
 	if n := p.draining(key); n < 2 {
-		t.Errorf("%d open, want those of both pools", n)
+		t.Errorf("got %d open connections, want at least one from each of the two pools", n)
 	}
 	if n := len(p.Observe().Draining["other"]); n != 0 {
-		t.Errorf("%d members of the other tenant drain", n)
+		t.Errorf("got %d draining targets in the other tenant, want 0", n)
 	}
 	onlyOn(t, web.at, "m2")
 	onlyOn(t, shop.at, "m2")
@@ -185,10 +185,10 @@ func TestRebornFrontendServesAtOnce(t *testing.T) {
 	p.apply()
 	out := p.apply(web)
 	if len(out.Refused) != 0 {
-		t.Fatalf("refused: %v", out.Refused)
+		t.Fatalf("got rejected frontends %v, want none", out.Refused)
 	}
 	if n := len(p.Observe().Closing); n != 0 {
-		t.Errorf("%d closing although the frontend is back", n)
+		t.Errorf("got %d closing frontends after recreation, want 0", n)
 	}
 	mustConnect(t, web.at)
 	if err := c.echoes(); err != nil {
@@ -196,7 +196,7 @@ func TestRebornFrontendServesAtOnce(t *testing.T) {
 	}
 	p.apply()
 	if n := p.Observe().Closing[lb.FrontendID{Tenant: "tenant", LoadBalancer: "web", Address: web.at.Addr(), Protocol: lb.TCP, Port: web.at.Port()}]; n != 2 {
-		t.Errorf("%d closing, want both the old and the new one's", n)
+		t.Errorf("got %d closing connections, want 2 (old and new frontend)", n)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestSocketGoesFromOneLoadBalancerToAnother(t *testing.T) {
 		onlyOn(t, web.at, "m2")
 	}
 	if p.listeners[p.now.Listeners[0].Socket].ln != ln {
-		t.Error("the socket was opened anew")
+		t.Error("the socket was reopened, want it reused")
 	}
 }
 
@@ -233,7 +233,7 @@ func TestAnotherTargetPortDrainsTheFormer(t *testing.T) {
 	p.apply(next)
 	onlyOn(t, web.at, "m1 at its new port")
 	if n := len(p.Observe().Closing); n != 0 {
-		t.Errorf("%d closing: the frontend is served", n)
+		t.Errorf("got %d closing frontends after the port change, want 0", n)
 	}
 	c.mustBeCut(t)
 }

@@ -10,7 +10,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// counter reads c.
+// counter returns the value of a counter or gauge.
 func counter(t testing.TB, c prometheus.Metric) float64 {
 	t.Helper()
 	var m dto.Metric
@@ -20,14 +20,14 @@ func counter(t testing.TB, c prometheus.Metric) float64 {
 	return m.GetCounter().GetValue() + m.GetGauge().GetValue()
 }
 
-// exhausted is a process without a file to open.
+// exhausted holds all available file descriptors until it is released.
 type exhausted struct {
 	before syscall.Rlimit
 	files  []*os.File
 	t      *testing.T
 }
 
-// connectWithoutFiles has one client connect to where while the process may open no file more.
+// connectWithoutFiles uses up the process's file descriptors and then connects one client.
 func connectWithoutFiles(t *testing.T, where net.Addr) *exhausted {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
@@ -39,7 +39,7 @@ func connectWithoutFiles(t *testing.T, where net.Addr) *exhausted {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &e.before); err != nil {
 		t.Fatal(err)
 	}
-	// Fill the gaps below the limit, which then leaves nothing.
+	// Lower the limit and use up every descriptor below it.
 	low := e.before
 	low.Cur = uint64(fd) + 64
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &low); err != nil {

@@ -14,25 +14,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flow is what one client's address and port and one frontend have to do with
-// each other over UDP. It has a socket of its own to its member, so that what
-// comes back is its client's, and the kernel tells of a member that refuses.
+// flow is the UDP traffic between one client address and port and one frontend. Each flow has its
+// own connected socket to the target, which ties replies and ICMP errors to the client.
 type flow struct {
 	client netip.AddrPort
 	in     *datagrams
 	front  *frontend
 	member *member
-	// inFront and inMember keep it in the lists of those two.
+	// frontendLink and targetLink are the entries in the session lists of the frontend and the
+	// target.
 	inFront, inMember tie
 
 	target *os.File
 	raw    syscall.RawConn
-	// active is when a datagram last went either way.
+	// lastActive is the time of the last datagram in either direction.
 	active atomic.Int64
 	dead   atomic.Bool
-	mu     sync.Mutex // of target, until it is there
+	mu     sync.Mutex // guards upstream until it is set
 
-	// config, pool and state are what it was last found right with. The goroutine that receives clients' datagrams has them.
+	// config, pool and state are the versions that the flow was last validated against. Only the
+	// listener's receive goroutine accesses them.
 	config *frontendConfig
 	pool   *poolConfig
 	state  *tableState
@@ -41,7 +42,7 @@ type flow struct {
 func (f *flow) over() bool         { return f.dead.Load() }
 func (f *flow) through() *frontend { return f.front }
 
-// cut ends the flow: the client's next datagram begins another.
+// abort ends the flow. The client's next datagram starts a new one.
 func (f *flow) cut() {
 	f.mu.Lock()
 	f.dead.Store(true)
@@ -53,7 +54,8 @@ func (f *flow) cut() {
 	f.in.forget(f)
 }
 
-// reach opens a socket to a member. UDP has no connect that could fail: a member that refuses says so later.
+// dial opens a socket to a target. UDP has no handshake, so a closed port shows up only on a later
+// read or write.
 func (f *flow) reach(d *Dataplane, m *member, to netip.AddrPort) (result string) {
 	if !m.admit(&f.inMember) {
 		return declined
@@ -72,7 +74,7 @@ func (f *flow) reach(d *Dataplane, m *member, to netip.AddrPort) (result string)
 	return d.judge(to, err)
 }
 
-// reaches has f go on to target; false if f was cut meanwhile.
+// setUpstream attaches the upstream socket to f. It returns false if f was aborted during the dial.
 func (f *flow) reaches(target *os.File) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -114,17 +116,18 @@ func zoneOf(a netip.Addr) uint32 {
 	return uint32(i.Index)
 }
 
-// stays says that f may go on with its member. front is what its socket serves now; nil: nothing any more.
+// isFlowValid reports whether f can keep using its target. front is the listener's current
+// frontend, or nil if the frontend was removed.
 func (d *Dataplane) stays(f *flow, front *frontend) bool {
 	switch {
 	case f.dead.Load():
 		return false
 	case front == nil:
-		return true // It can't go elsewhere.
+		return true // Existing flows continue while the frontend drains.
 	case front.id != f.front.id:
-		return false // The socket is somebody else's now.
+		return false // The socket now belongs to another LoadBalancer.
 	}
-	// Who may send is what the Program says now, whatever the flow began with.
+	// Changes to the allowed source ranges also apply to existing flows.
 	if config := front.config.Load(); config != f.config {
 		if !config.allows(f.client.Addr()) {
 			return false
@@ -143,8 +146,8 @@ func (d *Dataplane) stays(f *flow, front *frontend) bool {
 	return true
 }
 
-// keeps says that a flow that m has may stay there: m is in the group still, and
-// not found dead while others live. While it drains it keeps its flows.
+// keepsFlows reports whether existing flows can stay on m. They can if m is still in the group,
+// even while draining, and either is not unhealthy or the pool is failing open.
 func (s *tableState) keeps(m *member, check lb.Check) bool {
 	for i, is := range s.view.members {
 		if is != m {
@@ -155,7 +158,7 @@ func (s *tableState) keeps(m *member, check lb.Check) bool {
 		}
 		for _, up := range s.built().members {
 			if up == m {
-				return true // They all fail, and the pool fails open.
+				return true // All targets are unhealthy and the pool fails open.
 			}
 		}
 		return false
@@ -163,7 +166,7 @@ func (s *tableState) keeps(m *member, check lb.Check) bool {
 	return false
 }
 
-// fail ends a flow whose member can't be sent to, and makes that known.
+// failFlow aborts a flow whose target is unreachable and records the failure.
 func (d *Dataplane) fail(f *flow, err error) {
 	if f.dead.Load() {
 		return
@@ -171,14 +174,14 @@ func (d *Dataplane) fail(f *flow, err error) {
 	config := f.front.config.Load().pool.config.Load()
 	member := netip.AddrPortFrom(f.member.target.member.Address, config.Port)
 	result := d.judge(member, err)
-	if result == refused { // Nobody can try whether it is back, but by a datagram that may be lost.
+	if result == refused { // Use the longer penalty, because each retry may lose a client's datagram.
 		d.penalties.add(member, silentPenalty)
 	}
 	f.member.target.metrics.connects[result].Inc()
 	f.cut()
 }
 
-// answer carries a flow from member to client, until it is idle or cut.
+// relayReplies forwards datagrams from the target to the client until the flow is idle or aborted.
 func (d *Dataplane) answer(f *flow) {
 	defer d.running.Done()
 	defer func() {
@@ -201,7 +204,7 @@ func (d *Dataplane) answer(f *flow) {
 			}
 		}
 	}
-	// While it waits it holds no buffer.
+	// Return the buffer to the pool while waiting, so that idle flows use little memory.
 	wait := func(fd uintptr) bool {
 		buffer = d.datagrams.Get().(*[datagramSize]byte)
 		if read(fd) {
@@ -239,7 +242,7 @@ func (d *Dataplane) answer(f *flow) {
 			return
 		case errors.Is(err, net.ErrClosed):
 			return
-		case err != nil: // The client's fault, or its network's.
+		case err != nil: // Sending to the client failed, so do not penalize the target.
 			d.metrics.drop(f.front.id.Tenant, notSent)
 		}
 	}

@@ -9,8 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// frontend holds the connections of one lb.Frontend that go, or went, to one
-// group and port.
+// frontend tracks the connections of one lb.Frontend to one group and port.
 type frontend struct {
 	id      lb.FrontendID
 	config  atomic.Pointer[frontendConfig]
@@ -18,12 +17,12 @@ type frontend struct {
 	metrics *loadBalancerMetrics
 	open    atomic.Int64
 
-	// release lets go of its address on this host.
+	// releaseAddress drops the frontend's reference to its host address.
 	release func()
 
 	mu      sync.Mutex
 	retired bool
-	// assigned: it holds its address on this host.
+	// assigned is true while the frontend holds a reference to its host address.
 	assigned bool
 	held     ties
 	timer    *time.Timer
@@ -34,7 +33,7 @@ type frontendConfig struct {
 	pool *pool
 }
 
-// allows says whether a client may connect.
+// allows reports whether client is within the allowed source ranges.
 func (c *frontendConfig) allows(client netip.Addr) bool {
 	if len(c.Sources) == 0 {
 		return true
@@ -60,7 +59,7 @@ func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool) *frontend {
 	return n
 }
 
-// admit takes one on; false if the frontend has retired.
+// admit registers a session. It returns false if the frontend is retired.
 func (f *frontend) admit(t *tie) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,7 +71,7 @@ func (f *frontend) admit(t *tie) bool {
 	return true
 }
 
-// dismiss lets go of one.
+// remove unregisters a session.
 func (f *frontend) dismiss(t *tie) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,7 +86,8 @@ func (f *frontend) dismiss(t *tie) {
 	f.leaving.notify()
 }
 
-// retire lets the open connections live on for timeout; 0: for good.
+// retire stops admitting sessions and aborts the open ones after timeout. A zero timeout means no
+// limit.
 func (f *frontend) retire(timeout time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,7 +105,8 @@ func (f *frontend) retire(timeout time.Duration) {
 	}
 }
 
-// end tidies up after the last connection of a retired frontend. f.mu is held.
+// cleanupLocked releases the resources of a retired frontend after its last connection. The caller
+// must hold f.mu.
 func (f *frontend) end() {
 	if f.timer != nil {
 		f.timer.Stop()

@@ -11,16 +11,17 @@ type groupKey struct {
 	id     lb.GroupID
 }
 
-// group is one lb.Group; all of it under Dataplane.mu but view's contents, which never change.
+// group is the runtime state of an lb.Group. Its fields are guarded by Dataplane.mu. The value that
+// view points to is immutable.
 type group struct {
 	groupKey
 	view *groupView
-	// members holds those of view, and those gone from it that have open connections.
+	// targets holds the current targets and any removed targets that still have open connections.
 	members map[lb.MemberKey]*member
 	tables  map[*table]struct{}
 }
 
-// groupView is an lb.Group and, in its order, what its members are here.
+// groupView pairs an lb.Group with the runtime state of its targets, in the same order.
 type groupView struct {
 	*lb.Group
 	members []*member
@@ -49,8 +50,9 @@ func (d *Dataplane) group(k groupKey) *group {
 	return g
 }
 
-// setGroup gives g its members; nil: none. Those that serve take connections
-// when it returns; settle, called once the tables are published, stops the others.
+// setGroup sets the targets of g, or removes them all if next is nil. Active targets accept
+// connections immediately. After publishing the new tables, the caller must call startDrain to
+// drain the others.
 func (d *Dataplane) setGroup(g *group, next *lb.Group) (settle func()) {
 	if next == nil {
 		next = &lb.Group{ID: g.id}
@@ -80,7 +82,7 @@ func (d *Dataplane) setGroup(g *group, next *lb.Group) (settle func()) {
 	}
 }
 
-// sweep drains the members of g that have left it, and forgets those without connections.
+// sweep drains the targets that were removed from g and deletes those that have no connections.
 func (d *Dataplane) sweep(g *group, old *groupView) {
 	drainFor := make(map[*member]*lb.Member, len(old.members))
 	for i, m := range old.members {

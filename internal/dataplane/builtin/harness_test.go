@@ -31,14 +31,14 @@ func TestMain(m *testing.M) {
 		}
 		if n := runtime.NumGoroutine(); n > before {
 			stacks := make([]byte, 1<<20)
-			fmt.Fprintf(os.Stderr, "%d goroutines are left over:\n%s", n-before, stacks[:runtime.Stack(stacks, true)])
+			fmt.Fprintf(os.Stderr, "%d goroutines leaked:\n%s", n-before, stacks[:runtime.Stack(stacks, true)])
 			code = 1
 		}
 	}
 	os.Exit(code)
 }
 
-// plane is a data plane under test, with the Program that it serves.
+// plane is a data plane under test and its current Config.
 type plane struct {
 	testing.TB
 	*Dataplane
@@ -65,7 +65,7 @@ func start(t testing.TB, o Options) *plane {
 	return p
 }
 
-// suspected counts how often health was told of a; of any address if it is the zero one.
+// suspected returns the number of Suspect calls for a, or for all addresses if a is the zero value.
 func (p *plane) suspected(a netip.Addr) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,7 +77,7 @@ func (p *plane) suspected(a netip.Addr) (n int) {
 	return n
 }
 
-// apply serves what the services say, and nothing else.
+// apply replaces the configuration with the given services.
 func (p *plane) apply(services ...service) dataplane.Outcome {
 	p.Helper()
 	return p.applyWith(nil, services...)
@@ -95,7 +95,7 @@ func (p *plane) applyWith(h lb.Health, services ...service) dataplane.Outcome {
 	return out
 }
 
-// service is one frontend with a pool and a group of its own, unless it names them.
+// service describes one frontend and its pool. It gets its own group unless group is set.
 type service struct {
 	tenant  lb.TenantID
 	name    string
@@ -105,7 +105,7 @@ type service struct {
 	group   lb.GroupID
 	pool    lb.Pool
 	front   lb.Frontend
-	// protocol is TCP where it is not said.
+	// protocol defaults to TCP.
 	protocol lb.Protocol
 }
 
@@ -145,7 +145,7 @@ func memberAt(uid string, address string) lb.Member {
 	return lb.Member{UID: uid, Name: uid, Address: netip.MustParseAddr(address), Weight: 1, Ready: true, DrainFor: lb.DrainUnset}
 }
 
-// freePort is a port that nobody listens on at any of the addresses.
+// freePort returns a TCP port that is unused on all of the addresses.
 func freePort(t testing.TB, addresses ...string) uint16 {
 	t.Helper()
 	for range 100 {
@@ -176,7 +176,7 @@ func at(address string, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr(address), port)
 }
 
-// backend says its name to whoever connects, then echoes line by line.
+// backend is a TCP server that sends its name to each client and then echoes lines.
 type backend struct {
 	name  string
 	ln    net.Listener
@@ -213,7 +213,7 @@ func listenWith(t testing.TB, name string, where netip.AddrPort, talk func(net.C
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if err != nil { // A test leaves no files.
+			if err != nil { // One test deliberately uses up all file descriptors.
 				runtime.Gosched()
 				continue
 			}
@@ -235,7 +235,7 @@ func listenWith(t testing.TB, name string, where netip.AddrPort, talk func(net.C
 	return b
 }
 
-// stop dies as a node does: nobody listens, and open connections are reset.
+// stop simulates a crash by closing the listener and resetting open connections.
 func (b *backend) stop() {
 	b.ln.Close()
 	b.mu.Lock()
@@ -247,7 +247,7 @@ func (b *backend) stop() {
 	b.wg.Wait()
 }
 
-// client is a connection that has heard the name of its backend.
+// client is a connection and the name of the backend that it reached.
 type client struct {
 	*net.TCPConn
 	in   *bufio.Reader
@@ -264,7 +264,7 @@ func connect(where netip.AddrPort) (*client, error) {
 	name, err := out.in.ReadString('\n')
 	if err != nil {
 		c.Close()
-		return nil, fmt.Errorf("hearing the name: %w", err)
+		return nil, fmt.Errorf("reading backend name: %w", err)
 	}
 	out.name = strings.TrimSpace(name)
 	return out, nil
@@ -280,7 +280,7 @@ func mustConnect(t testing.TB, where netip.AddrPort) *client {
 	return c
 }
 
-// echoes says whether the connection still works.
+// checkEcho returns an error if the connection no longer echoes data.
 func (c *client) echoes() error {
 	if _, err := io.WriteString(c, "hello\n"); err != nil {
 		return err

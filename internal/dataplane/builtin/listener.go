@@ -15,22 +15,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keepAlive finds out within a minute and a half that a peer is gone.
+// keepAlive detects a dead peer within 90 seconds.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 6}
 
 const (
 	firstBackoff = 5 * time.Millisecond
 	lastBackoff  = 500 * time.Millisecond
-	// acceptAtOnce clients are taken without looking whether the listener was closed.
+	// acceptBatchSize is the maximum number of accepts between checks for a closed listener.
 	acceptAtOnce = 64
 )
 
-// listener is one socket of this host. It is open from the Apply that brings it to the one that takes it away.
+// listener is a listening socket. It stays open for as long as it is in the Config.
 type listener struct {
 	socket lb.Socket
 	front  atomic.Pointer[frontend]
 	closed chan struct{}
-	// One of ln and udp is there once it could be opened; under Dataplane.mu.
+	// Either ln (TCP) or udp is set once the socket is open. Both are guarded by Dataplane.mu.
 	ln  *acceptor
 	udp *datagrams
 }
@@ -39,7 +39,7 @@ func newListener(s lb.Socket) *listener {
 	return &listener{socket: s, closed: make(chan struct{})}
 }
 
-// open binds l's socket and starts to accept.
+// open binds the listener's socket and starts accepting clients.
 func (d *Dataplane) open(l *listener) error {
 	if l.socket.Protocol == lb.UDP {
 		return d.openDatagrams(l)
@@ -48,7 +48,7 @@ func (d *Dataplane) open(l *listener) error {
 		return d.listen(l, f)
 	}
 	lc := net.ListenConfig{KeepAlive: -1, Control: inherit}
-	lc.SetMultipathTCP(false) // Such connections can't be spliced.
+	lc.SetMultipathTCP(false) // Multipath TCP connections cannot be spliced.
 	address := netip.AddrPortFrom(d.o.bindAddress(l.socket.Address), l.socket.Port)
 	ln, err := lc.Listen(context.Background(), "tcp", address.String())
 	if err != nil {
@@ -107,7 +107,8 @@ func (d *Dataplane) openDatagrams(l *listener) error {
 	return nil
 }
 
-// inherit sets on the listening socket what Linux hands on to accepted ones, so that nobody need set it on each.
+// setListenerOptions sets TCP options on a listening socket. Accepted sockets inherit them on
+// Linux, which saves system calls per connection.
 func inherit(_, _ string, raw syscall.RawConn) error {
 	var failed error
 	if err := raw.Control(func(fd uintptr) { failed = setStream(int(fd)) }); err != nil {
@@ -116,7 +117,8 @@ func inherit(_, _ string, raw syscall.RawConn) error {
 	return failed
 }
 
-// close refuses clients from now on; UDP flows go on. Its frontend is left to the caller.
+// close stops accepting clients. Existing UDP flows continue. The caller is responsible for
+// retiring the frontend.
 func (l *listener) close() {
 	select {
 	case <-l.closed:
@@ -157,16 +159,16 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 	}
 	for {
 		if ln.raw.Read(take) != nil {
-			return // It is closed.
+			return // The listener is closed.
 		}
 		if failed == nil || failed == unix.EINTR || failed == unix.ECONNABORTED {
 			pause = firstBackoff
 			continue
 		}
-		// Most likely there are no files left: those that are open must end first.
+		// The process is probably out of file descriptors. Back off until some are closed.
 		d.metrics.acceptErrors.Inc()
 		d.failedAccept.Do(func() {
-			d.log.Error("accepting clients failed, going on", "socket", l.socket.String(), "err", failed)
+			d.log.Error("failed to accept connection; retrying", "socket", l.socket.String(), "err", failed)
 		})
 		select {
 		case <-l.closed:
@@ -176,32 +178,33 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 	}
 }
 
-// bindProblem says why a frontend's socket can't be opened, and what to do.
+// bindProblem converts a failure to open a frontend's socket into a Problem.
 func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
 	bind := o.bindAddress(id.Address)
 	at := netip.AddrPortFrom(bind, id.Port).String()
 	if bind != id.Address {
-		at = fmt.Sprintf("%s (where %s is served)", at, netip.AddrPortFrom(id.Address, id.Port))
+		at = fmt.Sprintf("%s (the local address for %s)", at, netip.AddrPortFrom(id.Address, id.Port))
 	}
 	switch {
 	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
 		return problem(id, "spec.ports.port", reasonPortNotPermitted,
-			fmt.Sprintf("the proxy may not bind %s; use a port above 1023, or give the proxy CAP_NET_BIND_SERVICE", at))
+			fmt.Sprintf("the proxy is not permitted to bind %s; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE", at))
 	case errors.Is(err, syscall.EADDRINUSE):
 		return problem(id, "spec.ports.port", reasonPortInUse,
-			fmt.Sprintf("another program on the proxy's host listens on %s; stop it, or use another port", at))
+			fmt.Sprintf("another process on the proxy host is listening on %s; stop it, or use another port", at))
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return problem(id, "status.addresses", reasonAddressNotLocal,
-			fmt.Sprintf("address %s is not on the proxy's host; add it there, or start the proxy with --bind-as", bind))
+			fmt.Sprintf("address %s is not configured on the proxy host; add it there, or start the proxy with --bind-as", bind))
 	case scarce(err):
 		return problem(id, "spec.ports.port", reasonPending,
-			fmt.Sprintf("the proxy has no files or memory left to open %s; it tries again, raise its limit of open files", at))
+			fmt.Sprintf("the proxy ran out of file descriptors or memory while opening %s and will retry; raise its open file limit", at))
 	}
 	return problem(id, "spec.ports.port", reasonPending,
-		fmt.Sprintf("the proxy can't open %s: %v; it tries again", at, err))
+		fmt.Sprintf("the proxy failed to listen on %s and will retry: %v", at, err))
 }
 
-// scarce says that this host, not the other side, is why a system call failed.
+// isResourceExhausted reports whether err means that this host is out of file descriptors or
+// memory.
 func scarce(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
 		errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)

@@ -29,7 +29,7 @@ func TestServesTranslatedAddresses(t *testing.T) {
 	mustConnect(t, at("127.81.0.7", web.at.Port()))
 	mustConnect(t, web.at) // not translated
 	if _, err := connect(public.at); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("the address itself: got %v, want refused", err)
+		t.Errorf("untranslated address: got %v, want connection refused", err)
 	}
 }
 
@@ -49,12 +49,12 @@ func TestTranslationKeepsTheHostPart(t *testing.T) {
 		}
 		o := Options{BindAs: []Translation{tr}}
 		if got := o.bindAddress(netip.MustParseAddr(test.from)); got.String() != test.to {
-			t.Errorf("%s: %s is served at %s, want %s", test.translation, test.from, got, test.to)
+			t.Errorf("%s: bindAddress(%s) = %s, want %s", test.translation, test.from, got, test.to)
 		}
 	}
 	for _, wrong := range []string{"", "1.2.3.0/24", "1.2.3.0/24=1.2.3.4", "1.2.3.0/24=10.0.0.0/16", "fd00::/64=10.0.0.0/8", "::ffff:1.2.3.0/120=::ffff:1.2.4.0/120"} {
 		if tr, err := ParseTranslation(wrong); err == nil {
-			t.Errorf("%q was taken as %v", wrong, tr)
+			t.Errorf("ParseTranslation(%q) = %v, want an error", wrong, tr)
 		}
 	}
 }
@@ -73,23 +73,23 @@ func TestRefusedBindNamesCauseAndFixAndIsTriedAgain(t *testing.T) {
 	p := start(t, Options{})
 	want := "PortInUse in-use, AddressNotLocal foreign"
 	if got := reasons(p.apply(web, foreign, inUse)); got != want {
-		t.Fatalf("refused %s, want %s", got, want)
+		t.Fatalf("got rejections %s, want %s", got, want)
 	}
-	c := mustConnect(t, web.at) // Nobody else minds.
+	c := mustConnect(t, web.at) // Other frontends are unaffected.
 	if got := reasons(p.apply(web, foreign, inUse)); got != want {
-		t.Errorf("once more: refused %s, want %s", got, want)
+		t.Errorf("second Apply: got rejections %s, want %s", got, want)
 	}
 	taken.Close()
 	out := p.apply(web, foreign, inUse)
 	if got := reasons(out); got != "AddressNotLocal foreign" {
-		t.Errorf("with the port free: refused %s", got)
+		t.Errorf("after freeing the port: got rejections %s, want only AddressNotLocal", got)
 	}
 	if out.How != dataplane.Hot {
-		t.Errorf("opened a listener by %s", out.How)
+		t.Errorf("got result %s, want Hot", out.How)
 	}
 	mustConnect(t, inUse.at)
 	if out := p.apply(web, inUse); len(out.Refused) != 0 {
-		t.Errorf("refused %v, which is gone", out.Refused)
+		t.Errorf("got rejections %v after removing the frontend, want none", out.Refused)
 	}
 	if err := c.echoes(); err != nil {
 		t.Error(err)
@@ -111,11 +111,11 @@ func TestBindErrorsHaveReasons(t *testing.T) {
 		errno           syscall.Errno
 		reason, message string
 	}{
-		{syscall.EACCES, "PortNotPermitted", "the proxy may not bind 192.0.2.7:80; use a port above 1023, or give the proxy CAP_NET_BIND_SERVICE"},
-		{syscall.EPERM, "PortNotPermitted", "the proxy may not bind 192.0.2.7:80; use a port above 1023, or give the proxy CAP_NET_BIND_SERVICE"},
-		{syscall.EADDRINUSE, "PortInUse", "another program on the proxy's host listens on 192.0.2.7:80; stop it, or use another port"},
-		{syscall.EADDRNOTAVAIL, "AddressNotLocal", "address 192.0.2.7 is not on the proxy's host; add it there, or start the proxy with --bind-as"},
-		{syscall.EMFILE, "Pending", "the proxy has no files or memory left to open 192.0.2.7:80; it tries again, raise its limit of open files"},
+		{syscall.EACCES, "PortNotPermitted", "the proxy is not permitted to bind 192.0.2.7:80; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE"},
+		{syscall.EPERM, "PortNotPermitted", "the proxy is not permitted to bind 192.0.2.7:80; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE"},
+		{syscall.EADDRINUSE, "PortInUse", "another process on the proxy host is listening on 192.0.2.7:80; stop it, or use another port"},
+		{syscall.EADDRNOTAVAIL, "AddressNotLocal", "address 192.0.2.7 is not configured on the proxy host; add it there, or start the proxy with --bind-as"},
+		{syscall.EMFILE, "Pending", "the proxy ran out of file descriptors or memory while opening 192.0.2.7:80 and will retry; raise its open file limit"},
 	} {
 		err := &net.OpError{Op: "listen", Err: os.NewSyscallError("bind", test.errno)}
 		got := o.bindProblem(id, err)
@@ -135,7 +135,7 @@ func TestAcceptOutlivesALackOfFiles(t *testing.T) {
 	held.release()
 	mustConnect(t, web.at)
 	if n := counter(t, p.metrics.acceptErrors); n > 50 {
-		t.Errorf("%v accepts failed: it spins", n)
+		t.Errorf("got %v failed accepts, want at most 50; the accept loop is not backing off", n)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// users connect again and again, one new connection for each request, and count what fails.
+// tcpLoad sends requests in a loop, each on a new connection, and counts failures.
 type users struct {
 	stop     chan struct{}
 	wg       sync.WaitGroup
@@ -59,7 +59,8 @@ func (u *users) end(t testing.TB, atLeast int64) {
 	u.endBut(t, atLeast, 0)
 }
 
-// endBut lets some requests have failed.
+// finishAllowing stops the load after atLeast requests and fails the test if more than allowed
+// failed.
 func (u *users) endBut(t testing.TB, atLeast, allowed int64) {
 	t.Helper()
 	poll.True(t, patience, "enough requests", func() bool { return u.requests.Load() >= atLeast })
@@ -70,14 +71,13 @@ func (u *users) endBut(t testing.TB, atLeast, allowed int64) {
 	}
 }
 
-// TestThousandsOfMemberChangesUnderLoad changes members, weights, drains and
-// verdicts as fast as it can, with dead members among them, while users
-// connect. No request may fail, no connection break, no listener close.
+// Targets, weights, drain states and health change rapidly under load, and some targets are down.
+// No request or connection may fail, and no listener may be reopened.
 func TestThousandsOfMemberChangesUnderLoad(t *testing.T) {
 	const changes, fronts = 3000, 3
 	port := freePort(t, "127.0.2.1", "127.0.2.2", "127.0.2.3", "127.0.2.4")
 	var members []lb.Member
-	for i := 1; i <= 6; i++ { // 5 and 6 don't listen
+	for i := 1; i <= 6; i++ { // Targets 5 and 6 are down.
 		m := memberAt(fmt.Sprintf("m%d", i), fmt.Sprintf("127.0.2.%d", i))
 		members = append(members, m)
 		if i <= 4 {
@@ -87,7 +87,7 @@ func TestThousandsOfMemberChangesUnderLoad(t *testing.T) {
 	check := lb.Check{Kind: lb.CheckTCP, Port: port}
 	p := start(t, Options{ConnectAttempts: 3})
 	services := func(rng *rand.Rand) []service {
-		now := []lb.Member{members[0]} // The first stays, others come and go.
+		now := []lb.Member{members[0]} // The first target is always present.
 		for _, m := range members[1:] {
 			switch rng.IntN(4) {
 			case 0:
@@ -130,15 +130,15 @@ func TestThousandsOfMemberChangesUnderLoad(t *testing.T) {
 	u.end(t, 2000)
 	for i, c := range held {
 		if err := c.echoes(); err != nil {
-			t.Errorf("held connection %d: %v", i, err)
+			t.Errorf("long-lived connection %d: %v", i, err)
 		}
 	}
 	for i, l := range p.now.Listeners {
 		if p.listeners[l.Socket].ln != lns[i] {
-			t.Errorf("listener %v was opened anew", l.Socket)
+			t.Errorf("listener %v was reopened", l.Socket)
 		}
 	}
-	t.Logf("%d requests beside %d changes", u.requests.Load(), changes)
+	t.Logf("sent %d requests during %d changes", u.requests.Load(), changes)
 }
 
 func TestApplyCostsNothingForFrontendsThatShareWhatChanges(t *testing.T) {
@@ -154,7 +154,7 @@ func TestApplyCostsNothingForFrontendsThatShareWhatChanges(t *testing.T) {
 	p := start(t, Options{})
 	p.apply(all...)
 	if n := len(p.tables); n != 1 {
-		t.Errorf("%d tables, want one for all", n)
+		t.Errorf("got %d tables, want 1", n)
 	}
 	before := p.now
 	next := &lb.Program{Listeners: before.Listeners, Tenants: map[lb.TenantID]*lb.Snapshot{}}
@@ -208,7 +208,7 @@ func TestCloseCutsWhenItsTimeIsUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := p.Close(ctx); err != context.Canceled {
-		t.Errorf("got %v", err)
+		t.Errorf("Close() = %v, want context.Canceled", err)
 	}
 	c.mustBeCut(t)
 }
@@ -217,6 +217,6 @@ func TestRecoverFindsNothingRunning(t *testing.T) {
 	web, _, _ := pair(t)
 	drift, err := New(Options{}).Recover(context.Background(), program(web))
 	if err != nil || drift.Missing != 1 || drift.Foreign != 0 {
-		t.Errorf("got %+v, %v", drift, err)
+		t.Errorf("Recover() = %+v, %v, want one missing frontend", drift, err)
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics keeps series for as long as what they speak of is served, or has open connections.
+// metrics holds the data plane's metrics. A series is deleted once its object has been removed and
+// has no open connections.
 type metrics struct {
 	connects        *prometheus.CounterVec
 	accepted        *prometheus.CounterVec
@@ -23,7 +24,7 @@ type metrics struct {
 	mu            sync.Mutex
 	targets       map[[2]string]*targetMetrics
 	loadBalancers map[[2]string]*loadBalancerMetrics
-	// tenants counts the loadBalancers of each.
+	// tenants counts the entries of loadBalancers per tenant.
 	tenants map[string]int
 }
 
@@ -32,15 +33,15 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "fairlead_proxy_" + name, Help: help}, labels)
 	}
 	m := &metrics{
-		connects:        counter("connects_total", "Connects to targets, by result (ok, refused, timeout, unreachable, local); reset counts those of ok that the target reset at once, before it said anything.", "tenant", "target", "result"),
-		accepted:        counter("accepted_total", "Clients' connections accepted.", "tenant", "loadbalancer"),
-		retries:         counter("retries_total", "Connects to a second or further target for one client.", "tenant"),
-		refusedClients:  counter("refused_clients_total", "Clients turned away, by cause (no_members, not_connected, not_allowed).", "tenant", "because"),
-		openConnections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_open_connections", Help: "Connections relayed now."}, []string{"tenant"}),
-		flows:           prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_udp_flows", Help: "UDP flows now."}, []string{"tenant"}),
-		dropped:         counter("udp_dropped_total", "Datagrams dropped, by cause (no_room, not_allowed, not_sent); those without a target are in refused_clients_total.", "tenant", "because"),
-		evicted:         prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_udp_evicted_total", Help: "UDP flows ended before their time to make room for new ones."}),
-		acceptErrors:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_accept_errors_total", Help: "Accepts that failed, most likely for want of files."}),
+		connects:        counter("connects_total", "Connection attempts to targets, by result (ok, refused, timeout, unreachable, local, reset). local means the proxy host ran out of resources; reset is the subset of ok that the target reset immediately without sending data.", "tenant", "target", "result"),
+		accepted:        counter("accepted_total", "Client connections accepted.", "tenant", "loadbalancer"),
+		retries:         counter("retries_total", "Connection attempts retried on another target.", "tenant"),
+		refusedClients:  counter("refused_clients_total", "Client connections rejected, by reason (no_members, not_connected, not_allowed).", "tenant", "because"),
+		openConnections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_open_connections", Help: "TCP connections currently being proxied."}, []string{"tenant"}),
+		flows:           prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_udp_flows", Help: "UDP flows currently active."}, []string{"tenant"}),
+		dropped:         counter("udp_dropped_total", "UDP datagrams dropped, by reason (no_room, not_allowed, not_sent). Datagrams without a target are counted as rejected connections instead.", "tenant", "because"),
+		evicted:         prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_udp_evicted_total", Help: "UDP flows evicted because a flow limit was reached."}),
+		acceptErrors:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_accept_errors_total", Help: "Failures to accept a connection, usually because the proxy is out of file descriptors."}),
 		listeners:       prometheus.NewGauge(prometheus.GaugeOpts{Name: "fairlead_proxy_listeners", Help: "Listening sockets."}),
 		targets:         map[[2]string]*targetMetrics{},
 		loadBalancers:   map[[2]string]*loadBalancerMetrics{},
@@ -52,12 +53,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// refuse counts a client that is turned away.
 func (m *metrics) refuse(tenant lb.TenantID, because string) {
 	m.refusedClients.WithLabelValues(string(tenant), because).Inc()
 }
 
-// drop counts a datagram that is dropped.
 func (m *metrics) drop(tenant lb.TenantID, because string) {
 	m.dropped.WithLabelValues(string(tenant), because).Inc()
 }
@@ -104,7 +103,7 @@ type loadBalancerMetrics struct {
 	key      [2]string
 	refs     int
 	accepted prometheus.Counter
-	// open and flows are its tenant's.
+	// open and flows are shared by all LoadBalancers of the tenant.
 	open, flows prometheus.Gauge
 }
 
@@ -123,8 +122,8 @@ func (m *metrics) loadBalancer(tenant lb.TenantID, name string) *loadBalancerMet
 	return l
 }
 
-// release is called when its frontends have no connection left, so that the
-// tenant's own series can go with its last LoadBalancer.
+// release drops a frontend's reference after its last connection. The last reference deletes the
+// LoadBalancer's series, and also the tenant's series if the tenant has no other LoadBalancer.
 func (l *loadBalancerMetrics) release() {
 	m := l.of
 	m.mu.Lock()

@@ -29,7 +29,7 @@ func TestSeriesLiveAsLongAsWhatTheySpeakOf(t *testing.T) {
 	connects := fmt.Sprintf("connects_total result=ok target=%s tenant=tenant 1", c.name)
 	want("with one connection", `accepted_total loadbalancer=web tenant=tenant 1`, connects, "listeners 1", open+" 1")
 
-	p.apply() // The connection goes on, and so do its series.
+	p.apply() // The series must remain while the connection is open.
 	poll.True(t, patience, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
 	want("without the frontend", `accepted_total loadbalancer=web tenant=tenant 1`, connects, open+" 1")
 
@@ -39,7 +39,7 @@ func TestSeriesLiveAsLongAsWhatTheySpeakOf(t *testing.T) {
 	want("after its last connection")
 }
 
-// series lists what registry holds that isn't 0, without our prefix.
+// series returns the nonzero series in registry, without the fairlead_proxy_ prefix.
 func series(t *testing.T, registry *prometheus.Registry) []string {
 	t.Helper()
 	families, err := registry.Gather()
@@ -68,24 +68,24 @@ func TestATenantsSeriesGoWithItsLastLoadBalancer(t *testing.T) {
 	where, port := at("127.0.0.1", freePort(t, "127.0.0.1")), freePort(t, "127.0.1.1")
 	web := service{name: "web", at: where, port: port, members: []lb.Member{memberAt("m1", "127.0.1.1"), memberAt("m2", "127.0.1.2")}}
 	p.apply(web)
-	for range 2 { // nobody listens there
+	for range 2 { // No target is listening yet.
 		if c, err := connect(where); err == nil {
 			c.Close()
-			t.Fatal("connected")
+			t.Fatal("connect succeeded with no running target")
 		}
 	}
 	listen(t, "m1", at("127.0.1.1", port))
 	mustConnect(t, where).Close()
 	if got := strings.Join(series(t, registry), "\n"); !strings.Contains(got, "refused_clients_total") || !strings.Contains(got, "retries_total") {
-		t.Fatalf("series of a tenant in trouble:\n%s", got)
+		t.Fatalf("want series for rejected connections and retries, got:\n%s", got)
 	}
 	p.apply()
-	poll.True(t, patience, "no series names the tenant", func() bool {
+	poll.True(t, patience, "all series of the tenant are deleted", func() bool {
 		families, err := registry.Gather()
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.apply() // lets go of what was open before
+		p.apply() // Apply prunes targets that have finished draining.
 		return !slices.ContainsFunc(families, func(f *dto.MetricFamily) bool {
 			return slices.ContainsFunc(f.Metric, func(m *dto.Metric) bool {
 				return slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "tenant" })

@@ -9,31 +9,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What Options leave out.
+// Defaults for Options.
 const (
 	DefaultConnectAttempts = 3
 	DefaultConnectTimeout  = time.Second
-	// DefaultTableSize gives 40 members a hundred slots each.
+	// DefaultTableSize provides about 100 slots per target for 40 targets.
 	DefaultTableSize = 4093
 )
 
-// Options of the data plane.
+// Options configures the data plane.
 type Options struct {
 	Logger *slog.Logger
-	// Registerer gets the metrics; nil: nobody does.
+	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
-	// BindAs says at which addresses of this host to serve addresses that arrive translated. The first that fits counts.
+	// BindAs maps frontend addresses to local addresses for hosts behind NAT. The first match wins.
 	BindAs []Translation
-	// ConnectAttempts bounds how many members a connection is tried on.
+	// ConnectAttempts is the maximum number of targets tried per connection.
 	ConnectAttempts int
-	// ConnectTimeout bounds one connect.
+	// ConnectTimeout is the timeout of each connection attempt.
 	ConnectTimeout time.Duration
-	// TableSize is the number of slots of a table; all proxies of a pool need the same.
+	// TableSize is the number of slots in a lookup table. It must be the same on all proxies of a
+	// proxy pool.
 	TableSize int
-	// MaxFlows bounds the UDP flows of all frontends together; one frontend may have a quarter of them, one tenant a half.
-	// 0: DefaultMaxFlows, or a quarter of the files that this process may open, if that is less.
+	// MaxFlows limits the total number of UDP flows. One frontend may use a quarter of the limit and
+	// one tenant half. It defaults to DefaultMaxFlows or a quarter of the open file limit, whichever
+	// is lower.
 	MaxFlows int
-	// Suspect is told addresses that refused a connection or didn't answer. It must not block.
+	// Suspect is called with the address of a target when a connection to it fails. It must not
+	// block.
 	Suspect func(netip.Addr)
 }
 
@@ -63,7 +66,7 @@ func (o Options) complete() Options {
 	return o
 }
 
-// bindAddress is where address is served on this host.
+// bindAddress returns the local address to bind for a frontend address.
 func (o *Options) bindAddress(address netip.Addr) netip.Addr {
 	for _, t := range o.BindAs {
 		if to, ok := t.translate(address); ok {

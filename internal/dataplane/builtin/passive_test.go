@@ -8,16 +8,18 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// TestMemberThatResetsAtOnceIsTriedLast has a member that accepts and then resets: before clients speak, or when they have.
+// A target that accepts connections and immediately resets them must be tried last, whether or not
+// the client sent data first.
 func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		speaks      bool
 		least, most int
 	}{
-		// A reset that is there before the connect has ended counts as a refusal, and no client notices it.
-		{"before the client speaks", false, 0, 3},
-		{"once the client has spoken", true, 1, 3 * resetsInARow},
+		// A reset that arrives during the dial counts as a refused connection and is retried
+		// transparently.
+		{"before the client sends data", false, 0, 3},
+		{"after the client sends data", true, 1, 3 * resetsInARow},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			web, m1, m2 := pair(t)
@@ -41,7 +43,7 @@ func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
 			failed := 0
 			for range 60 {
 				c, err := net.Dial("tcp", web.at.String())
-				if err != nil { // The reset was there before Dial had looked.
+				if err != nil { // The reset arrived before Dial returned.
 					failed++
 					continue
 				}
@@ -58,17 +60,17 @@ func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
 				t.Errorf("%d of 60 requests failed, want %d to %d", failed, test.least, test.most)
 			}
 			connects := p.metrics.targets[[2]string{"tenant", "m1"}].connects
-			poll.True(t, patience, "health is told of each reset, and of those that were there before the connect had ended", func() bool {
+			poll.True(t, patience, "Suspect is called for every reset, including resets during the dial", func() bool {
 				return p.suspected(web.members[0].Address) == failed+int(counter(t, connects[refused]))
 			})
 			if n := counter(t, connects[resetAtOnce]); n != float64(failed) {
-				t.Errorf("%v resets are counted, want %d", n, failed)
+				t.Errorf("got %v resets in the metric, want %d", n, failed)
 			}
 		})
 	}
 }
 
-// TestMemberThatAnswersAndResetsIsFine: many servers end like that.
+// Many healthy servers close connections with a reset after responding.
 func TestMemberThatAnswersAndResetsIsFine(t *testing.T) {
 	web, m1, _ := pair(t)
 	m1.stop()
@@ -91,9 +93,9 @@ func TestMemberThatAnswersAndResetsIsFine(t *testing.T) {
 		c.Close()
 	}
 	if heard["m1"] < 10 {
-		t.Errorf("heard %v", heard)
+		t.Errorf("got responses %v, want at least 10 from m1", heard)
 	}
 	if n := p.suspected(web.members[0].Address); n > 0 {
-		t.Errorf("health was told %d times", n)
+		t.Errorf("got %d Suspect calls, want 0", n)
 	}
 }

@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// refusedPenalty and silentPenalty are how long an address is tried last after it refused a connection or didn't
-	// answer: until health has noticed. Silence costs each client a timeout, and health needs longer.
+	// refusedPenalty and unreachablePenalty are how long a target is tried last after a failed dial.
+	// They cover the time until health checks detect the failure. Timeouts take longer to detect and
+	// delay clients, so their penalty is longer.
 	refusedPenalty = time.Second
 	silentPenalty  = 5 * time.Second
-	// maxPenalties bounds the memory; beyond, penalties are forgotten.
+	// maxPenalties bounds memory use. When it is reached, all penalties are cleared.
 	maxPenalties = 10_000
 )
 
-// penalties remembers which addresses failed just now. Port 0 stands for all ports.
+// penalties tracks recently failed target addresses. Port 0 matches all ports.
 type penalties struct {
 	any   atomic.Bool
 	mu    sync.RWMutex
@@ -36,7 +37,7 @@ func (p *penalties) add(a netip.AddrPort, d time.Duration) {
 	p.any.Store(true)
 }
 
-// has says whether a is to be tried last. It costs next to nothing while nothing is.
+// has reports whether a is penalized. It takes no lock when there are no penalties.
 func (p *penalties) has(a netip.AddrPort) bool {
 	if !p.any.Load() {
 		return false

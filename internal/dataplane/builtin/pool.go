@@ -12,11 +12,11 @@ type poolKey struct {
 	id     lb.PoolID
 }
 
-// pool is one lb.Pool. Its group and port never change: another one takes its place.
+// pool is the runtime state of an lb.Pool. If the group or port changes, the pool is replaced.
 type pool struct {
 	poolKey
 	config atomic.Pointer[poolConfig]
-	// frontends that send to it; under Dataplane.mu.
+	// frontends holds the frontends that use this pool. It is guarded by Dataplane.mu.
 	frontends map[*frontend]struct{}
 }
 
@@ -25,16 +25,16 @@ type poolConfig struct {
 	table *table
 }
 
-// table is an lb.Table that follows its group and health.
+// table is a lookup table that is refreshed when its targets or their health change.
 type table struct {
 	key   lb.TableKey
 	group *group
 	state atomic.Pointer[tableState]
-	// refs counts the pools; under Dataplane.mu.
+	// refs counts the pools that use this table. It is guarded by Dataplane.mu.
 	refs int
 }
 
-// tableState is a table as it stands; it is built by the first who looks.
+// tableState is one version of a table. It is built on first use.
 type tableState struct {
 	view   *groupView
 	pool   *lb.Pool
@@ -52,7 +52,7 @@ func (s *tableState) built() *tableState {
 		s.table = s.pool.Hash.NewTable(eligible, s.size)
 		s.members = make([]*member, len(eligible))
 		at := 0
-		for i := range eligible { // in the group's order
+		for i := range eligible { // eligible has the same order as the group.
 			for s.view.Members[at].Key() != eligible[i].Key() {
 				at++
 			}
@@ -62,7 +62,7 @@ func (s *tableState) built() *tableState {
 	return s
 }
 
-// refresh publishes t anew, from its group's view and the present health.
+// refresh publishes a new version of t from the current targets and health.
 func (d *Dataplane) refresh(t *table) {
 	t.state.Store(&tableState{
 		view:   t.group.view,
@@ -72,7 +72,7 @@ func (d *Dataplane) refresh(t *table) {
 	})
 }
 
-// table is the one of p, with one reference more.
+// table returns the table for p, creating it if needed, and increments its reference count.
 func (d *Dataplane) table(tenant lb.TenantID, p *lb.Pool) *table {
 	key := p.Key(tenant)
 	t := d.tables[key]

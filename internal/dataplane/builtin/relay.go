@@ -9,13 +9,14 @@ import (
 
 const (
 	bufferSize = 32 << 10
-	// After spliceAfter full buffers in a row bytes go through a pipe in the kernel, up to spliceChunk at a time. A
-	// pipe takes two more files, so that it is kept only while bytes flow.
+	// After spliceAfter consecutive full reads, the relay switches to splice(2) and moves up to
+	// spliceChunk bytes per call. Splicing needs a pipe, which costs two file descriptors, so the
+	// pipe is held only during a transfer.
 	spliceAfter = 4
 	spliceChunk = 1 << 20
 )
 
-// relay carries bytes both ways until both ends have said all, or one breaks.
+// relay copies data in both directions until both reach EOF or one fails.
 func (d *Dataplane) relay(c *conn, m *member, idle time.Duration) {
 	var active *atomic.Int64
 	if idle > 0 {
@@ -43,52 +44,54 @@ func (d *Dataplane) relay(c *conn, m *member, idle time.Duration) {
 	c.finish()
 }
 
-// end is what both directions of a relay know of its end.
+// relayState is the shutdown state shared by both directions of a relay.
 type end struct {
-	// broken: what was said is not all.
+	// broken is true if either direction failed, so the stream may be truncated.
 	broken atomic.Bool
-	// said: a direction has come to its end, or is about to hand it on.
+	// halfClosed is true once either direction has reached EOF. It is set before the EOF is
+	// forwarded.
 	said atomic.Bool
 }
 
-// carry copies one direction and hands on its end.
+// forward copies one direction and then propagates its EOF or reset.
 func (p *pump) carry(c *conn, e *end) {
 	p.readErr, p.writeErr = p.run()
 	switch {
 	case p.writeErr != nil:
-		// Its other direction may hold a last answer; both are cut when that is through.
+		// The other direction may still hold a final response. Both sockets are reset after it
+		// finishes.
 		e.broken.Store(true)
 	case p.readErr != nil:
 		e.broken.Store(true)
 		c.cut()
 	case p.from.over() && !e.said.Load():
-		// The kernel tells of a reset only once: the other direction's write was told, and has not said so
-		// yet. An end of from looks like this only after an end was sent to it.
+		// This EOF is really a reset. The kernel reports a reset only once, and a write in the other
+		// direction consumed it. After a real EOF, the socket would be fully closed only if the relay
+		// had already half-closed it.
 		e.broken.Store(true)
 		c.cut()
 	case e.broken.Load():
 		c.cut()
 	default:
-		if !e.said.Swap(true) { // Else both are closed at once.
+		if !e.said.Swap(true) { // After the second EOF, relay closes both sockets.
 			p.to.CloseWrite()
 		}
 	}
 }
 
-// pump copies from one connection to another. While it waits for bytes it
-// holds neither buffer nor pipe.
+// pump copies data from one socket to another. It holds no buffer or pipe while it waits for data.
 type pump struct {
 	d        *Dataplane
 	from, to *sock
 	active   *atomic.Int64
-	// first, if there is one, is called with the first bytes; moved: they came.
+	// onFirstRead, if not nil, is called when the first bytes arrive. received is true from then on.
 	first func()
 	moved bool
-	// What it ended with.
+	// readErr and writeErr are the results of run.
 	readErr, writeErr error
 }
 
-// run copies until from ends (no error) or one of them breaks.
+// run copies data until EOF or an error. EOF is not reported as an error.
 func (p *pump) run() (readErr, writeErr error) {
 	var buffer *[bufferSize]byte
 	var n int
@@ -118,7 +121,7 @@ func (p *pump) run() (readErr, writeErr error) {
 			return err, nil
 		}
 		if buffer == nil {
-			return failed, nil // nil at the end
+			return failed, nil // failed is nil at EOF.
 		}
 		p.touch()
 		if !p.moved {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tcpPair is both ends of a connection over loopback.
+// tcpPair returns both ends of a loopback connection.
 func tcpPair(t *testing.T) (ours, theirs *net.TCPConn) {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.MustParseAddrPort("127.0.0.1:0")))
@@ -31,7 +31,7 @@ func tcpPair(t *testing.T) (ours, theirs *net.TCPConn) {
 	return a, c.(*net.TCPConn)
 }
 
-// sockOf takes c's socket over.
+// sockOf converts c to a sock and closes c.
 func sockOf(t *testing.T, c *net.TCPConn) *sock {
 	t.Helper()
 	raw, err := c.SyscallConn()
@@ -51,8 +51,8 @@ func sockOf(t *testing.T, c *net.TCPConn) *sock {
 	return s
 }
 
-// The kernel tells of a reset once. Where the write of one direction was told, the read of the other sees an
-// end: that must not reach the client as one.
+// The kernel reports a reset only once. If a write consumes it, the next read returns EOF. The
+// client must still get a reset.
 func TestAResetThatAWriteWasToldOfIsNoEnd(t *testing.T) {
 	d := start(t, Options{}).Dataplane
 	client, user := tcpPair(t)
@@ -66,7 +66,7 @@ func TestAResetThatAWriteWasToldOfIsNoEnd(t *testing.T) {
 		}
 	}
 	if _, err := c.target.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
-		t.Fatalf("the write was told %v", err)
+		t.Fatalf("got write error %v, want ECONNRESET", err)
 	}
 	var e end
 	(&pump{d: d, from: c.target, to: c.client}).carry(c, &e)
@@ -75,7 +75,7 @@ func TestAResetThatAWriteWasToldOfIsNoEnd(t *testing.T) {
 	}
 }
 
-// A whole answer after a whole question is an end, whatever state the connection is in by then.
+// When both peers half-close, both must see EOF, even if the socket is already in the CLOSE state.
 func TestBothEndsSaidIsAnEnd(t *testing.T) {
 	d := start(t, Options{}).Dataplane
 	for range 100 {
@@ -91,7 +91,7 @@ func TestBothEndsSaidIsAnEnd(t *testing.T) {
 		server.CloseWrite()
 		for _, x := range []*net.TCPConn{user, server} {
 			if n, err := x.Read(make([]byte, 1)); n != 0 || err == nil || errors.Is(err, syscall.ECONNRESET) {
-				t.Fatalf("got %d bytes, %v, want an end", n, err)
+				t.Fatalf("got %d bytes, %v, want EOF", n, err)
 			}
 		}
 		<-done

@@ -26,9 +26,9 @@ func TestRefusedConnectGoesToAnother(t *testing.T) {
 		}
 		c.Close()
 	}
-	// One a second, as long as the penalty lasts; the test takes less than a few.
+	// The penalty allows one attempt per second, and the test takes a few seconds at most.
 	if n := p.suspected(netip.MustParseAddr("127.0.1.1")); n < 1 || n > 10 {
-		t.Errorf("the dead member was tried and told to health %d times for 100 clients, want once or a few times", n)
+		t.Errorf("got %d attempts on the failed target for 100 clients, want 1 to 10", n)
 	}
 }
 
@@ -37,13 +37,13 @@ func TestNobodyTakesTheConnection(t *testing.T) {
 	p := start(t, Options{})
 	where := at("127.0.0.1", freePort(t, "127.0.0.1"))
 	p.apply(service{name: "web", at: where, port: port, members: []lb.Member{memberAt("m1", "127.0.1.1"), memberAt("m2", "127.0.1.2")}})
-	for range 3 { // Members under penalty are tried all the same.
+	for range 3 { // Penalized targets are still tried as a last resort.
 		if _, err := connect(where); !errors.Is(err, syscall.ECONNRESET) {
 			t.Fatalf("got %v, want a reset", err)
 		}
 	}
 	if n := p.suspected(netip.Addr{}); n != 6 {
-		t.Errorf("%d connects, want 2 for each of 3 clients", n)
+		t.Errorf("got %d connection attempts, want 2 for each of 3 clients", n)
 	}
 }
 
@@ -56,11 +56,11 @@ func TestResetIsHandedOn(t *testing.T) {
 	c := mustConnect(t, where)
 	m.stop()
 	if _, err := c.in.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("got %v, want a reset: what the member said may not be whole", err)
+		t.Errorf("got %v, want a reset because the response may be truncated", err)
 	}
 }
 
-// The kernel moves the bytes of a long upload by itself, and says of a reset only that something broke.
+// Large uploads use splice(2), whose errors do not identify the socket that was reset.
 func TestResetInTheMiddleOfALongUploadIsHandedOn(t *testing.T) {
 	p := start(t, Options{})
 	where, port := at("127.31.4.1", freePort(t, "127.31.4.1")), freePort(t, "127.31.4.2")
@@ -86,9 +86,9 @@ func TestResetInTheMiddleOfALongUploadIsHandedOn(t *testing.T) {
 	select {
 	case err := <-ended:
 		if !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("member saw %v, wanted a reset", err)
+			t.Errorf("target got %v, want a reset", err)
 		}
 	case <-time.After(patience):
-		t.Error("member has heard nothing of the client's reset")
+		t.Error("timed out waiting for the client's reset to reach the target")
 	}
 }

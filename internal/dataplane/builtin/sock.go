@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sock is a connected TCP socket. Of what package net does for one it does
-// without: what is set on each socket though listeners hand it on, names that
-// nobody asks for, and a goroutine for each connect.
+// sock is a connected TCP socket. It avoids the per-connection overhead of net.TCPConn: setting
+// options that are already inherited from the listener, looking up socket names, and starting a
+// goroutine per dial.
 type sock struct {
 	*os.File
 	raw syscall.RawConn
 }
 
-// newSock takes a socket that does not block.
+// newSock takes ownership of fd, which must be a non-blocking socket.
 func newSock(fd int) (*sock, error) {
 	f := os.NewFile(uintptr(fd), "tcp")
 	raw, err := f.SyscallConn()
@@ -31,12 +31,12 @@ func newSock(fd int) (*sock, error) {
 	return &sock{f, raw}, nil
 }
 
-// CloseWrite says to the other end that this was all.
+// CloseWrite shuts down the sending side of the connection.
 func (s *sock) CloseWrite() {
 	s.raw.Control(func(fd uintptr) { syscall.RawSyscall(syscall.SYS_SHUTDOWN, fd, syscall.SHUT_WR, 0) })
 }
 
-// reset closes with a reset rather than an end.
+// reset closes the connection with an RST instead of a FIN.
 func (s *sock) reset() {
 	s.raw.Control(func(fd uintptr) {
 		unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
@@ -44,18 +44,18 @@ func (s *sock) reset() {
 	s.Close()
 }
 
-// over says that a connection was reset or given up: of an error of a splice
-// nobody can tell which side it is of, and the kernel tells of a reset only once.
+// isClosed reports whether the socket is in the TCP CLOSE state, for example after a reset or
+// timeout. Errors alone are not enough: a splice error does not identify the socket, and the kernel
+// reports a reset only once.
 func (s *sock) over() bool {
 	state, failed := 0, error(nil)
 	err := s.raw.Control(func(fd uintptr) {
-		// The first byte of TCP_INFO.
+		// The first byte of TCP_INFO is the connection state.
 		state, failed = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 	})
 	return err != nil || failed != nil || state&0xff == unix.BPF_TCP_CLOSE
 }
 
-// dialTCP connects within a time.
 func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
 	family := unix.AF_INET
 	if !to.Addr().Is4() {
@@ -79,7 +79,7 @@ func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
 		return s, failed
 	}
 	s.SetWriteDeadline(time.Now().Add(within))
-	// Asked again, the kernel says what has become of it.
+	// Calling connect again returns the result of the pending attempt.
 	failed = s.raw.Write(func(fd uintptr) bool {
 		err = connectNow(int(fd), to)
 		return !pending(err)
@@ -98,9 +98,9 @@ func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
 	return s, nil
 }
 
-// readNow and writeNow are system calls of sockets that don't block. The
-// scheduler is not told of them: it would take the processor away from a call that takes
-// the kernel some microseconds (a write sends, and on loopback receives), and give it to another thread.
+// rawRead and rawWrite access a non-blocking socket without notifying the Go scheduler. These calls
+// can take several microseconds, which is long enough for the scheduler to needlessly hand the
+// processor to another thread.
 func readNow(fd uintptr, b []byte) (int, error) { return now(syscall.SYS_READ, fd, b) }
 
 func writeNow(fd uintptr, b []byte) (int, error) { return now(syscall.SYS_WRITE, fd, b) }
@@ -118,7 +118,7 @@ func now(call, fd uintptr, b []byte) (int, error) {
 	}
 }
 
-// connectNow is readNow's like.
+// rawConnect calls connect(2) without notifying the Go scheduler. See rawRead.
 func connectNow(fd int, to netip.AddrPort) error {
 	port := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, to.Port()))
 	var failed syscall.Errno
@@ -135,12 +135,12 @@ func connectNow(fd int, to netip.AddrPort) error {
 	return nil
 }
 
-// pending says that a connect is on its way.
+// isConnectPending reports whether a non-blocking connect is still in progress.
 func pending(err error) bool {
 	return err == unix.EINPROGRESS || err == unix.EALREADY || err == unix.EINTR
 }
 
-// setStream sets what listening sockets hand on to accepted ones, and connecting ones need.
+// setTCPOptions enables TCP_NODELAY and keepalives.
 func setStream(fd int) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1),

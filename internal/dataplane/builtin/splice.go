@@ -5,16 +5,16 @@ import (
 )
 
 const (
-	// pipeSize is asked for each pipe; the kernel gives less to a user who has many.
+	// pipeSize is the requested pipe capacity. Per-user kernel limits may result in a smaller one.
 	pipeSize = 1 << 20
-	// maxIdlePipes are kept for the next who needs one.
+	// maxIdlePipes is the maximum number of pipes kept for reuse.
 	maxIdlePipes = 64
 )
 
-// pipe carries bytes from one socket to another within the kernel. It is empty whenever it is idle.
+// pipe is the kernel buffer for splicing between two sockets. An idle pipe is always empty.
 type pipe struct{ r, w int }
 
-// pipes are the idle ones.
+// pipes is a pool of idle pipes.
 type pipes chan pipe
 
 func (p pipes) get() (pipe, error) {
@@ -27,7 +27,7 @@ func (p pipes) get() (pipe, error) {
 	if err := unix.Pipe2(fds[:], unix.O_NONBLOCK|unix.O_CLOEXEC); err != nil {
 		return pipe{}, err
 	}
-	unix.FcntlInt(uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeSize) // less does too
+	unix.FcntlInt(uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeSize) // Best effort: a smaller pipe also works.
 	return pipe{fds[0], fds[1]}, nil
 }
 
@@ -55,8 +55,9 @@ func (q pipe) close() {
 	unix.Close(q.w)
 }
 
-// splice moves bytes from one socket to the other within the kernel while many come at a time. While
-// it waits for them it holds no pipe. The end of from is left for run to find.
+// splice moves data between the sockets inside the kernel for as long as reads are large. It holds
+// no pipe while it waits for data. At EOF it returns no error, and the next read in run detects the
+// EOF.
 func (p *pump) splice() (readErr, writeErr error) {
 	var q pipe
 	var n, m int64
@@ -91,7 +92,7 @@ func (p *pump) splice() (readErr, writeErr error) {
 		}
 		switch {
 		case failed != nil && (scarce(failed) || failed == unix.EINVAL):
-			return nil, nil // Buffers do as well.
+			return nil, nil // Fall back to buffered copying.
 		case failed != nil:
 			return failed, nil
 		case n == 0:
@@ -105,7 +106,7 @@ func (p *pump) splice() (readErr, writeErr error) {
 				err = failed
 			}
 			if err != nil {
-				q.close() // It isn't empty.
+				q.close() // The pipe still holds data, so it cannot be reused.
 				return nil, err
 			}
 			n -= m

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	// DefaultIdleFlow is how long a UDP flow without datagrams lives whose frontend doesn't say.
+	// DefaultFlowIdleTimeout is the idle timeout of UDP flows whose frontend sets none.
 	DefaultIdleFlow = time.Minute
-	// DefaultMaxFlows bounds the flows of all frontends, each of which takes a file.
+	// DefaultMaxFlows is the default limit on UDP flows. Each flow uses a file descriptor.
 	DefaultMaxFlows = 1 << 16
-	// datagramSize holds every UDP datagram.
+	// datagramSize is large enough for any UDP datagram.
 	datagramSize = 1 << 16
-	// receiveBuffer is asked of the kernel for each UDP socket that clients send to.
+	// receiveBuffer is the requested receive buffer size of each UDP listener.
 	receiveBuffer = 4 << 20
 )
 
-// Why a datagram is dropped, as metrics have it, besides what turns away a TCP client.
+// UDP-specific reasons for dropping a datagram, used as metric label values.
 const (
 	noRoom  = "no_room"
 	notSent = "not_sent"
 )
 
-// datagrams is the socket of a UDP listener, and its flows. The socket is kept
-// while there are flows: their answers go by it.
+// udpSocket is the socket of a UDP listener and its flows. The socket stays open while it has
+// flows, because their replies are sent from it.
 type datagrams struct {
 	l    *listener
 	conn *net.UDPConn
@@ -36,19 +36,20 @@ type datagrams struct {
 
 	mu    sync.Mutex
 	flows map[netip.AddrPort]*flow
-	// live counts flows that may still send by this socket.
+	// live counts the flows that may still send replies from this socket.
 	live   int
-	ending bool // the listener has left the Program; the last flow closes the socket
+	ending bool // the listener was removed, and the last flow closes the socket
 	closed bool
-	// paused datagrams wait in the kernel; woken changes with it. idle: nothing is being forwarded.
+	// paused asks the receive goroutine to stop reading, and idle confirms that it has stopped. Both
+	// are signaled through cond.
 	paused, idle bool
-	// stopped: somebody else reads the datagrams.
+	// stopped is true once a new process has taken over reading from the socket.
 	stopped bool
 	woken   *sync.Cond
 }
 
 func (d *Dataplane) newDatagrams(l *listener, conn *net.UDPConn) *datagrams {
-	conn.SetReadBuffer(receiveBuffer) // less is fine
+	conn.SetReadBuffer(receiveBuffer) // Best effort: a smaller buffer also works.
 	u := &datagrams{l: l, conn: conn, max: max(d.o.MaxFlows/perListener, 1), flows: map[netip.AddrPort]*flow{}, paused: d.inheriting}
 	u.woken = sync.NewCond(&u.mu)
 	d.metrics.listeners.Inc()
@@ -57,7 +58,7 @@ func (d *Dataplane) newDatagrams(l *listener, conn *net.UDPConn) *datagrams {
 	return u
 }
 
-// end closes the socket with its last flow.
+// drain arranges for the socket to be closed when its last flow ends.
 func (u *datagrams) end() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -65,7 +66,8 @@ func (u *datagrams) end() {
 	u.closeIfOver()
 }
 
-// revive goes on after end; false if the socket is closed.
+// reuse cancels a drain and attaches the socket to l. It returns false if the socket is already
+// closed.
 func (u *datagrams) revive(l *listener) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -82,7 +84,7 @@ func (u *datagrams) over() bool {
 	return u.closed
 }
 
-// closeIfOver is called with u.mu held.
+// closeIfDrained closes a draining socket that has no flows. The caller must hold u.mu.
 func (u *datagrams) closeIfOver() {
 	if u.ending && u.live == 0 && !u.closed {
 		u.closed = true
@@ -91,7 +93,7 @@ func (u *datagrams) closeIfOver() {
 	}
 }
 
-// ended is called when a flow sends nothing any more.
+// flowEnded records that a flow will send no more replies.
 func (u *datagrams) ended() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -109,7 +111,8 @@ func (u *datagrams) all() []*flow {
 	return out
 }
 
-// pause returns once no datagram is being forwarded; the next ones wait in the kernel.
+// pause stops reading and waits until no datagram is being forwarded. The kernel queues further
+// datagrams.
 func (u *datagrams) pause() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -120,7 +123,7 @@ func (u *datagrams) pause() {
 	}
 }
 
-// resume goes on after pause.
+// resume undoes pause.
 func (u *datagrams) resume() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -131,7 +134,7 @@ func (u *datagrams) resume() {
 	}
 }
 
-// stop reads no datagram any more; answers still go out. It is called while u is paused.
+// stop permanently stops reading datagrams. Replies are still sent. The socket must be paused.
 func (u *datagrams) stop() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -139,7 +142,7 @@ func (u *datagrams) stop() {
 	u.woken.Broadcast()
 }
 
-// rest waits while u is paused; false: for good.
+// waitWhilePaused blocks while u is paused. It returns false if u was stopped.
 func (u *datagrams) rest() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -152,14 +155,14 @@ func (u *datagrams) rest() bool {
 	return !u.stopped
 }
 
-// listener is the one that u belongs to now.
+// listener returns the listener that currently owns the socket.
 func (u *datagrams) listener() *listener {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.l
 }
 
-// forget takes f out, so that its client's next datagram begins another.
+// forget removes f, so that the client's next datagram starts a new flow.
 func (u *datagrams) forget(f *flow) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -168,7 +171,7 @@ func (u *datagrams) forget(f *flow) {
 	}
 }
 
-// receive hands each datagram to its flow, in their order.
+// receive reads client datagrams and forwards them in order.
 func (d *Dataplane) receive(u *datagrams) {
 	defer d.running.Done()
 	defer d.metrics.listeners.Dec()
@@ -195,20 +198,21 @@ func (d *Dataplane) receive(u *datagrams) {
 		}
 		d.metrics.acceptErrors.Inc()
 		d.failedAccept.Do(func() {
-			d.log.Error("receiving datagrams failed, going on", "socket", u.listener().socket.String(), "err", err)
+			d.log.Error("failed to receive UDP datagram; retrying", "socket", u.listener().socket.String(), "err", err)
 		})
 		time.Sleep(pause)
 		pause = min(2*pause, lastBackoff)
 	}
 }
 
-// forward sends a client's datagram on, on its flow or a new one.
+// forward sends a datagram on the client's flow, creating the flow if needed.
 func (d *Dataplane) forward(u *datagrams, client netip.AddrPort, b []byte, out *sender) {
 	u.mu.Lock()
 	f, l := u.flows[client], u.l
 	u.mu.Unlock()
 	front := l.front.Load()
-	// A member that refuses may say so at this datagram only: it goes to another one then.
+	// The send may fail with an ICMP error caused by an earlier datagram. If so, retry on another
+	// target.
 	for range d.o.ConnectAttempts {
 		if f != nil && !d.stays(f, front) {
 			f.cut()
@@ -236,7 +240,7 @@ func (d *Dataplane) forward(u *datagrams, client netip.AddrPort, b []byte, out *
 	}
 }
 
-// begin opens a flow; nil: its datagram is dropped.
+// newFlow creates and starts a flow for client. It returns nil if the datagram must be dropped.
 func (d *Dataplane) begin(u *datagrams, client netip.AddrPort, front *frontend) *flow {
 	if front == nil {
 		return nil
@@ -273,7 +277,7 @@ func (d *Dataplane) begin(u *datagrams, client netip.AddrPort, front *frontend) 
 	return f
 }
 
-// start has f's client's datagrams go to it, and answers back.
+// startFlow registers f and starts relaying its replies.
 func (d *Dataplane) start(f *flow) {
 	f.in.mu.Lock()
 	f.in.flows[f.client] = f
@@ -286,7 +290,7 @@ func (d *Dataplane) start(f *flow) {
 	go d.answer(f)
 }
 
-// sender sends without waiting: a member that takes nothing must not hold up the others' datagrams.
+// sender writes datagrams without blocking, so that a slow target cannot delay other flows.
 type sender struct {
 	b     []byte
 	err   error

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// echo answers each datagram with its own name and what it got.
+// echo is a UDP server that replies with its name followed by the request.
 type echo struct {
 	conn *net.UDPConn
 	wg   sync.WaitGroup
@@ -47,7 +47,7 @@ func (e *echo) stop() {
 	e.wg.Wait()
 }
 
-// asker is a client with a flow.
+// udpClient is a client with a single UDP flow.
 type asker struct{ *net.UDPConn }
 
 func askFrom(t testing.TB, from netip.Addr, where netip.AddrPort) asker {
@@ -69,7 +69,7 @@ func newAsker(t testing.TB, where netip.AddrPort) asker {
 	return askFrom(t, from, where)
 }
 
-// once sends a datagram and returns who answered; "" if nobody did.
+// query sends a datagram and returns the name of the target that replied, or "" if none did.
 func (a asker) once(wait time.Duration) string {
 	if _, err := a.Write([]byte("hello")); err != nil {
 		return ""
@@ -92,15 +92,15 @@ func (a asker) mustHear(t testing.TB) string {
 	t.Helper()
 	name := a.once(patience)
 	if name == "" {
-		t.Fatal("no answer")
+		t.Fatal("timed out waiting for a UDP reply")
 	}
 	return name
 }
 
-// silence is long enough for what would come over loopback to have come.
+// noReplyTimeout is how long to wait before concluding that no reply will arrive over loopback.
 const silence = 100 * time.Millisecond
 
-// dns is a UDP service with two members that run.
+// udpService returns a UDP service with two running targets.
 func dns(t testing.TB) (s service, m1, m2 *echo) {
 	port := freeUDPPort(t, "127.0.1.1", "127.0.1.2", "127.0.0.1")
 	m1, m2 = listenUDP(t, "m1", at("127.0.1.1", port)), listenUDP(t, "m2", at("127.0.1.2", port))
@@ -131,7 +131,7 @@ func freeUDPPort(t testing.TB, addresses ...string) uint16 {
 	return 0
 }
 
-// flowOn opens flows until there is one to the member named.
+// flowOn opens flows until one reaches the named target.
 func flowOn(t testing.TB, where netip.AddrPort, name string) asker {
 	t.Helper()
 	for range 200 {
@@ -153,7 +153,7 @@ func TestFlowsOfOneClientStayTogetherWithClientIP(t *testing.T) {
 	first := newAsker(t, s.at).mustHear(t)
 	for range 20 {
 		if name := newAsker(t, s.at).mustHear(t); name != first {
-			t.Fatalf("went to %s, then to %s", first, name)
+			t.Fatalf("target changed from %s to %s", first, name)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestEmptyAndBigDatagramsArriveWhole(t *testing.T) {
 		a.SetReadDeadline(time.Now().Add(patience))
 		b := make([]byte, datagramSize)
 		if n, err := a.Read(b); err != nil || n != size+3 {
-			t.Errorf("of %d bytes %d came back, %v", size, n-3, err)
+			t.Errorf("sent %d bytes, got %d back, error %v", size, n-3, err)
 		}
 	}
 }
@@ -182,13 +182,13 @@ func TestFlowLeavesAMemberThatRefuses(t *testing.T) {
 	p.apply(s)
 	a := flowOn(t, s.at, "m1")
 	m1.stop()
-	poll.True(t, patience, "the flow moves", func() bool { return a.once(silence) == "m2" })
+	poll.True(t, patience, "the flow moves to m2", func() bool { return a.once(silence) == "m2" })
 	if p.suspected(s.members[0].Address) == 0 {
-		t.Error("health was not told")
+		t.Error("Suspect was not called for the stopped target")
 	}
-	for range 20 { // New ones too.
+	for range 20 { // New flows must avoid m1 too.
 		if name := newAsker(t, s.at).once(patience); name != "m2" {
-			t.Fatalf("a new flow heard %q", name)
+			t.Fatalf("new flow: got target %q, want m2", name)
 		}
 	}
 }
@@ -200,7 +200,7 @@ func TestFlowLeavesARemovedMember(t *testing.T) {
 	a := flowOn(t, s.at, "m1")
 	p.apply(removed(s))
 	if name := a.mustHear(t); name != "m2" {
-		t.Errorf("went to %s", name)
+		t.Errorf("got target %s, want m2", name)
 	}
 }
 
@@ -214,9 +214,9 @@ func TestIdleFlowEndsAndABusyOneDoesNot(t *testing.T) {
 	began := time.Now()
 	poll.True(t, patience, "the idle flow ends", func() bool { busy.mustHear(t); return p.openFlows() == 1 })
 	if took := time.Since(began); took < s.front.IdleTimeout/2 {
-		t.Errorf("ended after %v", took)
+		t.Errorf("flow ended after %v, before its idle timeout", took)
 	}
-	poll.True(t, patience, "the busy one ends too", func() bool { return p.openFlows() == 0 })
+	poll.True(t, patience, "the second flow ends once it is idle", func() bool { return p.openFlows() == 0 })
 }
 
 func TestFlowsOutliveTheirFrontendAndItsReturn(t *testing.T) {
@@ -228,21 +228,21 @@ func TestFlowsOutliveTheirFrontendAndItsReturn(t *testing.T) {
 	id := p.now.Listeners[0].Frontends[0]
 	p.apply()
 	if n := p.Observe().Closing[id]; n != 1 {
-		t.Errorf("%d closing, want 1", n)
+		t.Errorf("got %d closing flows, want 1", n)
 	}
 	if got := a.mustHear(t); got != name {
-		t.Errorf("went to %s, then to %s", name, got)
+		t.Errorf("target changed from %s to %s", name, got)
 	}
 	if got := newAsker(t, s.at).once(silence); got != "" {
-		t.Errorf("a new flow of a frontend that is gone heard %s", got)
+		t.Errorf("new flow to a removed frontend got a reply from %s, want none", got)
 	}
 	p.apply(s)
 	if got := a.mustHear(t); got != name {
-		t.Errorf("back again, it went to %s", got)
+		t.Errorf("flow moved to %s after the frontend was recreated", got)
 	}
 	newAsker(t, s.at).mustHear(t)
 
-	// Somebody else gets the socket: datagrams are his from then on.
+	// When another tenant takes over the socket, existing clients must reach that tenant's targets.
 	other := s
 	other.tenant, other.name, other.members = "other", "theirs", s.members[:1]
 	if name == "m1" {
@@ -250,7 +250,7 @@ func TestFlowsOutliveTheirFrontendAndItsReturn(t *testing.T) {
 	}
 	p.apply(other)
 	if got := a.mustHear(t); got == name {
-		t.Errorf("a datagram to another's socket went to %s", got)
+		t.Errorf("datagram reached target %s of the socket's previous owner", got)
 	}
 }
 
@@ -261,7 +261,7 @@ func TestFrontendWithAShortDrainCutsItsFlowsAndClosesItsSocket(t *testing.T) {
 	p.apply(s)
 	newAsker(t, s.at).mustHear(t)
 	p.apply()
-	poll.True(t, patience, "nothing is left", func() bool { return len(p.Observe().Closing) == 0 && p.openFlows() == 0 })
+	poll.True(t, patience, "all flows are closed", func() bool { return len(p.Observe().Closing) == 0 && p.openFlows() == 0 })
 	poll.True(t, patience, "the socket is free", func() bool {
 		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.at))
 		if err == nil {
@@ -280,9 +280,9 @@ func TestAFloodOfFlowsIsBounded(t *testing.T) {
 	for range 60 {
 		newAsker(t, s.at).mustHear(t)
 	}
-	poll.True(t, patience, "the old ones have ended", func() bool { return p.openFlows() <= 10 })
+	poll.True(t, patience, "the evicted flows are closed", func() bool { return p.openFlows() <= 10 })
 	if n := counter(t, p.metrics.evicted); n != 50 {
-		t.Errorf("%v were ended to make room, want 50", n)
+		t.Errorf("got %v evicted flows, want 50", n)
 	}
 	newAsker(t, other.at).mustHear(t)
 }
@@ -303,13 +303,13 @@ func TestATenantsFloodsLeaveRoomToOthers(t *testing.T) {
 			newAsker(t, f.at).mustHear(t)
 		}
 	}
-	poll.True(t, patience, "half of the room is left", func() bool { return p.openFlows() <= 20 })
+	poll.True(t, patience, "the tenant uses at most half of the flow limit", func() bool { return p.openFlows() <= 20 })
 	for range 10 {
 		newAsker(t, other.at).mustHear(t)
 	}
 }
 
-// Two tenants fill everything together: a third one's first datagram takes the place of one of theirs.
+// When two tenants use up the global flow limit, a third tenant's new flow evicts one of theirs.
 func TestFloodsOfTwoTenantsLeaveRoomToAThird(t *testing.T) {
 	s, _, _ := dns(t)
 	var flooded []service
@@ -332,13 +332,13 @@ func TestFloodsOfTwoTenantsLeaveRoomToAThird(t *testing.T) {
 	flood()
 	quiet := newAsker(t, other.at)
 	name := quiet.mustHear(t)
-	poll.True(t, patience, "it is bounded", func() bool { return p.openFlows() <= 40 })
+	poll.True(t, patience, "the flow count is within the limit", func() bool { return p.openFlows() <= 40 })
 	flood()
 	if got := quiet.mustHear(t); got != name {
-		t.Errorf("went to %s, then to %s", name, got)
+		t.Errorf("target changed from %s to %s", name, got)
 	}
 	if n := p.flowsOf("blue").n.Load(); n != 1 {
-		t.Errorf("%d flows of the third tenant, want the one that it began with", n)
+		t.Errorf("got %d flows for the third tenant, want 1", n)
 	}
 }
 
@@ -351,6 +351,6 @@ func TestFlowsEndWithClose(t *testing.T) {
 	defer cancel()
 	p.Close(ctx)
 	if n := p.openFlows(); n != 0 {
-		t.Errorf("%d flows are left", n)
+		t.Errorf("got %d flows after Close, want 0", n)
 	}
 }

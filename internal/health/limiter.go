@@ -10,46 +10,49 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// places bounds the checks in flight. One that is due begins while those in flight of its address, of its tenant and of all,
-// added up, are fewer than the limit; else it waits. So a tenant whose targets are all silent holds half of the places, and
-// one of its addresses a third; with more such tenants each holds less, and whoever has nothing in flight finds a place. (In
-// switches that share a memory between queues this is known as dynamic thresholds.)
+// limiter bounds concurrent checks using dynamic thresholds, as shared-buffer network switches do.
+// A check may start if the running checks of its address, of its tenant and of the whole Checker
+// add up to less than the limit. Otherwise it is queued.
 //
-// Places that become free go to whoever has the fewest, and of those to who got one longest ago.
+// One tenant can therefore use at most half of the slots and one address a third. These shares
+// shrink as more tenants become busy, which leaves slots for idle tenants.
+//
+// A free slot goes to the tenant and address with the fewest running checks. Ties go to the least
+// recently served.
 type places struct {
 	limit   int
 	metrics *metrics
 
 	running int
 	tenants map[lb.TenantID]*tenant
-	// waiting are the tenants of which checks wait.
+	// waiting holds the tenants that have queued checks.
 	waiting pile[*tenant]
-	// turns counts the checks that began.
+	// sequence counts the checks started so far.
 	turns uint64
 }
 
-// tenant is whom the probes of a namespace count for. It is there while one of its addresses is.
+// tenant is the limiter's state for one tenant. It exists while the tenant has addresses.
 type tenant struct {
 	id        lb.TenantID
 	addresses map[netip.Addr]*address
 	running   int
-	// waiting are the addresses of which checks wait.
+	// waiting holds the addresses that have queued checks.
 	waiting pile[*address]
 	at      int
-	// turn is the last check that began.
+	// lastStart is the sequence number of the tenant's most recently started check.
 	turn uint64
 
 	waits prometheus.Gauge
 	late  prometheus.Counter
 }
 
-// address is one of a tenant's. It is there while it has probes, or checks in flight: who takes probes away and gives
-// others has no places more for it.
+// address is the limiter's state for one target address of a tenant. It exists while it has probes
+// or running checks, so a tenant cannot bypass the limit by replacing its probes.
 type address struct {
 	addr            netip.Addr
 	tenant          *tenant
 	probes, running int
-	// waiting are the probes that are due and may not be checked yet, by when they are due.
+	// waiting holds the queued probes, ordered by due time.
 	waiting pile[*state]
 	at      int
 	turn    uint64
@@ -57,12 +60,12 @@ type address struct {
 
 func (t *tenant) place() *int { return &t.at }
 
-// before: all checks of t that wait may begin if those of o may, for its first has the fewest in flight.
+// before orders tenants by load. If the first tenant cannot start a check, no other tenant can.
 func (t *tenant) before(o *tenant) bool {
 	return cmp.Or(cmp.Compare(t.fewest(), o.fewest()), cmp.Compare(t.turn, o.turn)) < 0
 }
 
-// fewest is the least in flight, of the tenant and of an address of it of which checks wait.
+// minLoad returns the running checks of the tenant plus those of its least busy queued address.
 func (t *tenant) fewest() int { return t.running + t.waiting[0].running }
 
 func (a *address) place() *int { return &a.at }
@@ -70,10 +73,10 @@ func (a *address) before(o *address) bool {
 	return cmp.Or(cmp.Compare(a.running, o.running), cmp.Compare(a.turn, o.turn)) < 0
 }
 
-// may tells whether a check of a may begin.
+// canStart reports whether the limit allows another check of a.
 func (p *places) may(a *address) bool { return a.running+a.tenant.running+p.running < p.limit }
 
-// next is the check that waits and begins next, as soon as it may; nil: none waits.
+// next returns the first queued check, or nil if there is none.
 func (p *places) next() *state {
 	if len(p.waiting) == 0 {
 		return nil
@@ -81,7 +84,7 @@ func (p *places) next() *state {
 	return p.waiting[0].waiting[0].waiting[0]
 }
 
-// of is where probes of an address count that count for a tenant.
+// addressFor returns the state for a tenant's address, creating it if needed.
 func (p *places) of(id lb.TenantID, addr netip.Addr) *address {
 	t := p.tenants[id]
 	if t == nil {
@@ -96,20 +99,20 @@ func (p *places) of(id lb.TenantID, addr netip.Addr) *address {
 	return a
 }
 
-// join has a probe count for a.
+// register charges the probe s to the address a.
 func (p *places) join(s *state, a *address) {
 	s.of = a
 	a.probes++
 }
 
-// leave has a probe count for nobody; its check that is in flight holds its place.
+// unregister removes a probe. If its check is running, the check keeps its slot until it finishes.
 func (p *places) leave(s *state) {
 	p.stopWaiting(s)
 	s.of.probes--
 	p.drop(s.of)
 }
 
-// move has a probe count for another.
+// move charges a probe, and its running or queued check, to another tenant's address entry.
 func (p *places) move(s *state, to *address) {
 	from, waits := s.of, s.waits
 	p.stopWaiting(s)
@@ -125,7 +128,7 @@ func (p *places) move(s *state, to *address) {
 	}
 }
 
-// wait has the check of s, which is due, wait for a place.
+// enqueue queues a due check until a slot is free.
 func (p *places) wait(s *state) {
 	s.waits = true
 	heap.Push(&s.of.waiting, s)
@@ -143,7 +146,7 @@ func (p *places) stopWaiting(s *state) {
 	p.sort(s.of)
 }
 
-// begin gives s a place, until end.
+// acquire takes a slot for s, which it holds until release is called.
 func (p *places) begin(s *state, now time.Time) {
 	if s.waits && now.Sub(s.next) > s.Check.Interval {
 		s.of.tenant.late.Inc()
@@ -160,7 +163,6 @@ func (p *places) end(s *state) {
 	p.drop(s.of)
 }
 
-// add counts checks in flight.
 func (p *places) add(a *address, n int) {
 	p.running += n
 	a.tenant.running += n
@@ -168,13 +170,14 @@ func (p *places) add(a *address, n int) {
 	p.sort(a)
 }
 
-// sort puts a, and its tenant, where they belong among those of which checks wait.
+// reorder updates the queue positions of a and its tenant.
 func (p *places) sort(a *address) {
 	sort(&a.tenant.waiting, a, len(a.waiting) > 0)
 	sort(&p.waiting, a.tenant, len(a.tenant.waiting) > 0)
 }
 
-// drop forgets a, if there is nothing of it.
+// prune deletes a if it has no probes or running checks, and deletes its tenant if no address is
+// left.
 func (p *places) drop(a *address) {
 	if a.probes > 0 || a.running > 0 {
 		return

@@ -8,8 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// turns bounds the lookups in flight. A place that becomes free goes to who waits of the tenant
-// that has the fewest, and no tenant has more than its share: names that time out hold up their own tenant only.
+// limiter bounds concurrent lookups, in total and per tenant. A free slot goes to the waiting
+// tenant with the fewest running lookups, so names that time out delay only their own tenant.
 type turns struct {
 	max, share int
 
@@ -19,14 +19,15 @@ type turns struct {
 	waiting map[lb.TenantID][]*turn
 }
 
-// turn is one lookup that waits; granted is closed when it may begin.
+// waiter is a queued lookup. ready is closed when it may start.
 type turn struct{ granted chan struct{} }
 
 func newTurns(n int) *turns {
 	return &turns{max: n, share: max(n/4, 1), of: map[lb.TenantID]int{}, waiting: map[lb.TenantID][]*turn{}}
 }
 
-// take waits for a turn, which lasts until done is called; false: ctx ended before.
+// acquire waits for a slot, which the caller must release by calling done. It returns false if ctx
+// is done first.
 func (t *turns) take(ctx context.Context, tenant lb.TenantID) (done func(), ok bool) {
 	me := &turn{granted: make(chan struct{})}
 	t.mu.Lock()
@@ -53,13 +54,13 @@ func (t *turns) take(ctx context.Context, tenant lb.TenantID) (done func(), ok b
 		t.remove(tenant, i)
 	}
 	t.mu.Unlock()
-	if i < 0 { // It was granted just now.
+	if i < 0 { // A slot was assigned concurrently with the cancellation, so release it.
 		done()
 	}
 	return nil, false
 }
 
-// grant lets begin whoever may; t.mu is held.
+// dispatch starts as many queued lookups as the limits allow. The caller must hold t.mu.
 func (t *turns) grant() {
 	for t.all < t.max {
 		var next lb.TenantID

@@ -19,10 +19,10 @@ import (
 	"fairlead.dev/fairlead/internal/proxyproto"
 )
 
-// Once runs a probe once, outside any Checker.
+// CheckOnce runs a probe once without a Checker. It returns nil if the check passes.
 func Once(p lb.Probe) error { return ask(p) }
 
-// ask makes one check; nil means that the address can take connections.
+// runProbe runs one health check and returns nil if it passes.
 func ask(p lb.Probe) error {
 	deadline := time.Now().Add(p.Check.Timeout)
 	address := netip.AddrPortFrom(p.Address, p.Check.Port)
@@ -31,7 +31,7 @@ func ask(p lb.Probe) error {
 	if err != nil {
 		return fmt.Errorf("connecting: %w", plain(err))
 	}
-	// A reset leaves nothing behind on either side, no TIME_WAIT either.
+	// Close with a reset to avoid TIME_WAIT on both sides.
 	defer conn.Close()
 	if err := conn.SetLinger(0); err != nil {
 		return fmt.Errorf("connecting: %w", plain(err))
@@ -39,7 +39,6 @@ func ask(p lb.Probe) error {
 	return verdict(conn, address.String(), p.Check, deadline)
 }
 
-// dialer of a check's connections.
 func dialer(c lb.Check) net.Dialer {
 	d := net.Dialer{Timeout: c.Timeout, KeepAlive: -1}
 	if c.Lenient {
@@ -48,7 +47,7 @@ func dialer(c lb.Check) net.Dialer {
 	return d
 }
 
-// verdict is a check's part after connecting.
+// probeConn runs a health check on an established connection.
 func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) error {
 	if err := conn.SetDeadline(deadline); err != nil {
 		return fmt.Errorf("connecting: %w", plain(err))
@@ -56,7 +55,7 @@ func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) erro
 	if v := c.ProxyProtocol; v != 0 {
 		header, ok := proxyproto.LocalHeader(v)
 		if !ok {
-			return fmt.Errorf("version %d of the PROXY protocol is not known", v)
+			return fmt.Errorf("unsupported PROXY protocol version %d", v)
 		}
 		if _, err := io.WriteString(conn, header); err != nil {
 			return fmt.Errorf("sending the PROXY header: %w", plain(err))
@@ -72,56 +71,56 @@ func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) erro
 	return err
 }
 
-// lenientConnect is how long a Lenient check waits for a connection, however long for the answer: a member that is dead is found out
-// as soon as by a check that only connects.
+// lenientConnectTimeout caps the connect timeout of a Lenient check, so that it detects a dead
+// target as quickly as a TCP check even if its response timeout is long.
 const lenientConnect = time.Second
 
-// errTimedOut is of a member that hangs.
 var errTimedOut = errors.New("timed out")
 
-// badStatus is of a member that answers in HTTP.
+// statusError is an HTTP status code that fails the check.
 type badStatus uint64
 
 func (s badStatus) Error() string { return fmt.Sprintf("status %d", uint64(s)) }
 
-// askOver asks in what is spoken above TCP.
+// probeProtocol runs the HTTP or HTTPS part of a check.
 func askOver(conn net.Conn, address string, c lb.Check) error {
 	switch c.Kind {
 	case lb.CheckHTTP:
 		return askHTTP(conn, address, c)
 	case lb.CheckHTTPS:
-		// A load balancer doesn't know the name that the member's certificate is for, nor who signed it: as kubelet does, the answer counts.
+		// The proxy knows neither the target's server name nor its CA. Like the kubelet's probes, it
+		// skips certificate verification.
 		secure := tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 		if err := secure.Handshake(); err != nil {
-			return fmt.Errorf("shaking hands: %w", plain(err))
+			return fmt.Errorf("TLS handshake: %w", plain(err))
 		}
 		return askHTTP(secure, address, c)
 	}
-	return fmt.Errorf("check %q is not known", c.Kind)
+	return fmt.Errorf("unsupported health check type %q", c.Kind)
 }
 
-// askHTTP asks and reads the status line; the rest of the answer doesn't matter.
+// probeHTTP sends a GET request and checks the status line. It ignores the rest of the response.
 func askHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	path := c.Path
 	if path == "" {
 		path = "/"
 	}
 	if path[0] != '/' || strings.ContainsFunc(path, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
-		return fmt.Errorf("path %q can't be asked for", path)
+		return fmt.Errorf("invalid health check path %q", path)
 	}
 	request := "GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: fairlead-health\r\nAccept: */*\r\nConnection: close\r\n\r\n"
 	if _, err := io.WriteString(conn, request); err != nil {
-		return fmt.Errorf("asking: %w", plain(err))
+		return fmt.Errorf("sending the request: %w", plain(err))
 	}
 	line, err := bufio.NewReaderSize(io.LimitReader(conn, 4096), 256).ReadSlice('\n')
 	if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-		return fmt.Errorf("reading the answer: %w", plain(err))
+		return fmt.Errorf("reading the response: %w", plain(err))
 	}
 	version, rest, _ := strings.Cut(string(line), " ")
 	code, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
 	status, err := strconv.ParseUint(code, 10, 31)
 	if _, _, known := http.ParseHTTPVersion(version); err != nil || len(code) != 3 || !known {
-		return errors.New("the answer is not HTTP")
+		return errors.New("malformed HTTP response")
 	}
 	if status >= 200 && status <= 399 || alive(c.Alive, code) {
 		return nil
@@ -129,7 +128,7 @@ func askHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	return badStatus(status)
 }
 
-// alive says whether code is in list, which is separated by commas.
+// containsCode reports whether the comma-separated list contains code.
 func alive(list, code string) bool {
 	for one := range strings.SplitSeq(list, ",") {
 		if one == code {
@@ -139,7 +138,8 @@ func alive(list, code string) bool {
 	return false
 }
 
-// plain leaves out of err what reports show beside it: address and system call.
+// simplifyError strips the address and system call from err, because reports already identify the
+// target and the check.
 func plain(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {

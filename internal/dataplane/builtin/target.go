@@ -13,28 +13,31 @@ type targetKey struct {
 	member lb.MemberKey
 }
 
-// target is what the members of all groups of a tenant share that have one key.
+// sharedTarget holds the state of a target that is shared by all of a tenant's groups that contain
+// it.
 type target struct {
 	targetKey
 	metrics *targetMetrics
-	// serving counts the groups in which it takes new connections.
+	// serving counts the groups in which the target accepts new connections.
 	serving atomic.Int64
-	// refs counts the members; under Dataplane.mu.
+	// refs counts the groups that contain the target. It is guarded by Dataplane.mu.
 	refs int
 }
 
-// member is one lb.Member of one group, with its connections of all pools.
+// target is the runtime state of an lb.Target in one group. It tracks connections from all pools of
+// that group.
 type member struct {
 	target  *target
 	leaving *leaving
 	open    atomic.Int64
-	// removed: it is no longer in the group.
+	// removed is true if the target is no longer in the group.
 	removed atomic.Bool
-	// resets counts connections in a row that it reset before it said anything.
+	// resets counts consecutive connections that the target reset before sending data.
 	resets atomic.Int32
 
 	mu sync.Mutex
-	// drains: it takes no new connection; since when, and how long open ones may live.
+	// draining is true if the target accepts no new connections. Open connections are aborted
+	// drainTimeout after drainStart.
 	drains   bool
 	since    time.Time
 	drainFor time.Duration
@@ -42,7 +45,7 @@ type member struct {
 	timer    *time.Timer
 }
 
-// admit counts one for m; false if m drains.
+// admit registers a new session. It returns false if the target is draining.
 func (m *member) admit(t *tie) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -54,7 +57,7 @@ func (m *member) admit(t *tie) bool {
 	return true
 }
 
-// take counts one that m has already, drain or not.
+// adopt registers an established session, even if the target is draining.
 func (m *member) take(t *tie) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,7 +69,7 @@ func (m *member) take(t *tie) {
 	}
 }
 
-// dismiss lets go of one.
+// remove unregisters a session.
 func (m *member) dismiss(t *tie) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -82,8 +85,8 @@ func (m *member) dismiss(t *tie) {
 	m.leaving.notify()
 }
 
-// drain stops new connections, if they haven't been stopped, and bounds the
-// open ones by drainFor, counted from when they were.
+// drain stops admitting sessions and sets the drain timeout. If the target is already draining, the
+// timeout counts from the original start of the drain.
 func (m *member) drain(drainFor time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,7 +101,7 @@ func (m *member) drain(drainFor time.Duration) {
 	m.arm()
 }
 
-// serve takes new connections, again or still.
+// serve makes the target accept new sessions and cancels any drain.
 func (m *member) serve() {
 	m.removed.Store(false)
 	m.mu.Lock()
@@ -112,7 +115,7 @@ func (m *member) serve() {
 	m.leaving.dropMember(m)
 }
 
-// rearm takes another DrainTimeout of a pool into account.
+// rearm recomputes the drain timer, for example after a pool's DrainTimeout changed.
 func (m *member) rearm() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,7 +124,7 @@ func (m *member) rearm() {
 	}
 }
 
-// arm sets the timer to when the next connection is to be cut. m.mu is held.
+// arm sets the timer to the earliest drain deadline of any session. The caller must hold m.mu.
 func (m *member) arm() {
 	m.stopTimer()
 	var first time.Time
@@ -135,7 +138,8 @@ func (m *member) arm() {
 	}
 }
 
-// due is when c is to be cut; zero: never, or it has been. m.mu is held.
+// deadline returns when c must be aborted, or the zero time if there is no limit or c is already
+// closed. The caller must hold m.mu.
 func (m *member) due(c carried) time.Time {
 	limit := m.drainFor
 	if limit == lb.DrainUnset {

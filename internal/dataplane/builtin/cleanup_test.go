@@ -12,7 +12,6 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-// TestPurgeTakesWhatAKilledProcessLeft and nothing of others.
 func TestPurgeTakesWhatAKilledProcessLeft(t *testing.T) {
 	network := netns.New()
 	defer network.Close()
@@ -44,6 +43,6 @@ func TestPurgeTakesWhatAKilledProcessLeft(t *testing.T) {
 		found[a] = true
 	}
 	if found[left] || !found[theirs] {
-		t.Errorf("after purge there are %v", all)
+		t.Errorf("got addresses %v after cleanup, want 192.0.2.1 removed and 192.0.2.2 kept", all)
 	}
 }

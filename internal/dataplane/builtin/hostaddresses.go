@@ -11,21 +11,21 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// assigned puts addresses on this host for as long as frontends want them
-// there: from before their listeners are opened until their last connection has ended.
+// hostAddresses adds frontend addresses to this host and reference-counts them. An address is
+// present from before its first listener opens until its last connection ends.
 type assigned struct {
 	log   *slog.Logger
 	owner hostaddr.Owner
 
 	mu   sync.Mutex
 	refs map[netip.Addr]int
-	// ours were put by us, or by a process before this one.
+	// owned holds the addresses that this process or a previous one added.
 	ours map[netip.Addr]bool
-	// host is what was found on this host in the present Apply; nil: it was not looked.
+	// host caches the host's addresses during one Apply. It is nil until they are listed.
 	host map[netip.Addr]bool
-	// former were wanted by the Program of a process before this one.
+	// recovered holds the addresses in the Config of the previous process.
 	former map[netip.Addr]bool
-	// yielded: a successor sees to them.
+	// yielded is true once a new process has taken over the addresses in a hot restart.
 	yielded bool
 }
 
@@ -39,7 +39,7 @@ func (a *assigned) hold(at netip.Addr) {
 	a.refs[at]++
 }
 
-// release takes an address away with the last that wanted it.
+// release drops a reference to an address and removes the address if it was the last one.
 func (a *assigned) release(at netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -50,7 +50,7 @@ func (a *assigned) release(at netip.Addr) {
 	a.take(at)
 }
 
-// take is called with a.mu held.
+// removeLocked removes an owned address from the host. The caller must hold a.mu.
 func (a *assigned) take(at netip.Addr) {
 	if !a.ours[at] || a.yielded {
 		return
@@ -58,13 +58,13 @@ func (a *assigned) take(at netip.Addr) {
 	delete(a.ours, at)
 	delete(a.host, at)
 	if err := a.owner.Take(at); err != nil {
-		a.log.Error("address can't be taken from this host", "address", at.String(), "err", err)
+		a.log.Error("failed to remove address from host", "address", at.String(), "err", err)
 		return
 	}
-	a.log.Info("address taken from this host", "address", at.String())
+	a.log.Info("removed address from host", "address", at.String())
 }
 
-// ensure puts an address on this host, unless it is there.
+// ensure adds an address to this host if it is not already present.
 func (a *assigned) ensure(at netip.Addr) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -79,26 +79,27 @@ func (a *assigned) ensure(at netip.Addr) error {
 	}
 	if ours, there := a.host[at]; there {
 		if ours {
-			a.ours[at] = true // A process before this one put it.
+			a.ours[at] = true // A previous proxy process added it.
 		}
-		return nil // Else it stays when we go.
+		return nil // An address that another program added is never removed.
 	}
 	if err := a.owner.Put(at); err != nil {
 		return err
 	}
 	a.ours[at], a.host[at] = true, true
-	a.log.Info("address put on this host", "address", at.String())
+	a.log.Info("added address to host", "address", at.String())
 	return nil
 }
 
-// remember takes in what was wanted before this process; settle takes away what of it nobody wants
-// now, and forgets what the host had.
+// markRecovered records an address of the previous process, so that prune can remove it if it is no
+// longer used.
 func (a *assigned) remember(at netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.former[at] = true
 }
 
+// prune removes recovered addresses that no frontend uses and clears the host address cache.
 func (a *assigned) settle() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -109,7 +110,7 @@ func (a *assigned) settle() {
 		if a.host == nil {
 			var err error
 			if a.host, err = a.owner.List(); err != nil {
-				a.log.Error("addresses that a process before this one put can't be found", "err", err)
+				a.log.Error("failed to list host addresses to clean up after the previous process", "err", err)
 				break
 			}
 		}
@@ -122,7 +123,8 @@ func (a *assigned) settle() {
 	a.host = nil
 }
 
-// Purge takes away the addresses that proxies with this data plane put on this host, and that one which was killed left there.
+// Purge removes all addresses that the builtin data plane added to this host, including those left
+// behind by a killed proxy.
 func (d *Dataplane) Purge() error {
 	host, err := d.assigned.owner.List()
 	if err != nil {
@@ -143,7 +145,7 @@ func (a *assigned) yield() {
 	a.yielded = true
 }
 
-// assign has f hold its address while its Program says so.
+// assign acquires or releases the host address of f to match its AssignAddress setting.
 func (d *Dataplane) assign(f *frontend) {
 	want := f.config.Load().Assign
 	f.mu.Lock()
@@ -159,13 +161,13 @@ func (d *Dataplane) assign(f *frontend) {
 	}
 }
 
-// assignProblem says why a frontend's address can't be put on this host, and what to do.
+// assignProblem converts a failure to add a frontend's address to the host into a Problem.
 func (o *Options) assignProblem(id lb.FrontendID, err error) lb.Problem {
 	at := o.bindAddress(id.Address)
 	if hostaddr.Forbidden(err) {
 		return problem(id, "status.addresses", reasonAddressNotLocal,
-			fmt.Sprintf("the proxy may not put address %s on its host; give it CAP_NET_ADMIN, or add the address there by other means", at))
+			fmt.Sprintf("the proxy is not permitted to add address %s to its host; grant it CAP_NET_ADMIN, or add the address manually", at))
 	}
 	return problem(id, "status.addresses", reasonAddressNotLocal,
-		fmt.Sprintf("the proxy can't put address %s on its host: %v; it tries again", at, err))
+		fmt.Sprintf("the proxy failed to add address %s to its host and will retry: %v", at, err))
 }

@@ -15,7 +15,7 @@ import (
 
 type wants = map[lb.TenantID]map[lb.Probe]struct{}
 
-// flood is a tenant's many ports of many addresses, at which nobody answers.
+// flood returns a tenant with a probe for each of many addresses and ports.
 func flood(tenant, addresses, ports int) (lb.TenantID, map[lb.Probe]struct{}) {
 	out := map[lb.Probe]struct{}{}
 	for i := range addresses {
@@ -30,7 +30,8 @@ func flood(tenant, addresses, ports int) (lb.TenantID, map[lb.Probe]struct{}) {
 
 func inFlood(a netip.Addr) bool { return a.As4()[0] == 10 }
 
-// noticed fails unless a target that is well and dies now is found Unhealthy as soon as if nothing else were checked.
+// expectTimelyDetection takes a healthy target down and up again, and checks that both changes are
+// detected without queueing delay.
 func noticed(t *testing.T, c *Checker, w *world, p lb.Probe) {
 	t.Helper()
 	want(t, c, p, lb.Healthy)
@@ -42,7 +43,8 @@ func noticed(t *testing.T, c *Checker, w *world, p lb.Probe) {
 	want(t, c, p, lb.Healthy)
 }
 
-// Few places, so that there are few goroutines: the floods' checks take longer than ten of their intervals for one round.
+// The low concurrency limit keeps the number of goroutines small. One round of the flooding
+// tenants' checks takes more than ten intervals.
 func TestSilentTargetsHoldUpNobodyElse(t *testing.T) {
 	for _, c := range []struct{ floods, addresses, ports int }{
 		{1, 40, 25},
@@ -65,29 +67,29 @@ func TestSilentTargetsHoldUpNobodyElse(t *testing.T) {
 				for id, probes := range all {
 					next[id] = probes
 				}
-				k.SetProbes(next) // They come while all the others wait.
+				k.SetProbes(next) // Add probes while the other tenants have a backlog.
 				synctest.Wait()
 				noticed(t, k, w, p1)
 				noticed(t, k, w, p2)
 				if most := w.most(); most > 32 {
-					t.Errorf("%d at once", most)
+					t.Errorf("got %d concurrent checks, want at most 32", most)
 				}
 				id := lb.TenantID("flood0")
 				if n := testutil.ToFloat64(k.metrics.late.WithLabelValues(string(id))); n == 0 {
-					t.Errorf("no check of %s is late: this flood is none", id)
+					t.Errorf("tenant %s has no delayed checks; the test load is too low", id)
 				}
 				if n := testutil.ToFloat64(k.metrics.waiting.WithLabelValues(string(id))); n == 0 {
-					t.Errorf("no check of %s waits: this flood is none", id)
+					t.Errorf("tenant %s has no queued checks; the test load is too low", id)
 				}
 				if n := testutil.ToFloat64(k.metrics.late.WithLabelValues("shop")); n != 0 {
-					t.Errorf("%v checks of the others are late", n)
+					t.Errorf("got %v delayed checks for the healthy tenant, want 0", n)
 				}
 			})
 		})
 	}
 }
 
-// A silent address, or some, leave places to the others of its tenant.
+// A few unresponsive addresses must not starve the other addresses of the same tenant.
 func TestSilentAddressesLeavePlacesToTheirTenant(t *testing.T) {
 	for _, addresses := range []int{1, 5} {
 		t.Run(fmt.Sprint(addresses), func(t *testing.T) {
@@ -105,9 +107,9 @@ func TestSilentAddressesLeavePlacesToTheirTenant(t *testing.T) {
 
 func TestPlacesAreBounded(t *testing.T) {
 	for name, c := range map[string]struct{ tenants, addresses, ports, least, most int }{
-		"one address":  {1, 1, 100, 4, 4}, // 3 in flight, thrice over, are fewer than 10
+		"one address":  {1, 1, 100, 4, 4}, // Each check counts three times, and 3*3 < 10 admits a fourth.
 		"one tenant":   {1, 100, 1, 5, 5},
-		"two tenants":  {2, 50, 1, 7, 8}, // by who comes first
+		"two tenants":  {2, 50, 1, 7, 8}, // The peak depends on the start order.
 		"many tenants": {100, 1, 1, 10, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -121,7 +123,7 @@ func TestPlacesAreBounded(t *testing.T) {
 				k.SetProbes(all)
 				pass(time.Second)
 				if most := w.most(); most < c.least || most > c.most {
-					t.Errorf("%d at once, want %d to %d", most, c.least, c.most)
+					t.Errorf("got %d concurrent checks, want %d to %d", most, c.least, c.most)
 				}
 				pass(2 * time.Second)
 				for _, probes := range all {
@@ -139,7 +141,7 @@ func TestAProbeOfTwoTenantsCountsForTheOneWithFewer(t *testing.T) {
 		w.silent = func(a netip.Addr) bool { return a == a1 || inFlood(a) }
 		id, probes := flood(0, 40, 25)
 		probes[p1] = struct{}{}
-		for port := range 50 { // and at the same address
+		for port := range 50 { // Also flood the address of the shared probe.
 			p := p1
 			p.Check.Port = uint16(port + 1000)
 			probes[p] = struct{}{}
@@ -156,12 +158,12 @@ func TestAProbeOfTwoTenantsCountsForTheOneWithFewer(t *testing.T) {
 		k.SetProbes(wants{id: probes})
 		pass(5 * time.Minute)
 		if n := w.count(p1) - before; n == 0 {
-			t.Error("a probe that one tenant still wants isn't checked any more")
+			t.Error("shared probe stopped running although one tenant still uses it")
 		}
 	})
 }
 
-// Who takes probes away and gives others has no more places for it.
+// A tenant must not gain slots by replacing probes whose checks are still running.
 func TestProbesThatComeAndGoHaveNoMorePlaces(t *testing.T) {
 	story(t, Options{Concurrency: 32}, func(t *testing.T, k *Checker, w *world) {
 		w.silent = inFlood
@@ -177,7 +179,7 @@ func TestProbesThatComeAndGoHaveNoMorePlaces(t *testing.T) {
 			k.SetProbes(nil)
 		}
 		if most := w.most(); most != 11 {
-			t.Errorf("%d at once, want 11: a third of the places", most)
+			t.Errorf("got %d concurrent checks, want 11 (a third of the limit)", most)
 		}
 	})
 }
@@ -196,11 +198,11 @@ func TestAtRestNothingIsAllocated(t *testing.T) {
 		k.places.end(s)
 		heap.Push(&k.due, s)
 	}); n != 0 {
-		t.Errorf("%v allocations a check", n)
+		t.Errorf("got %v allocations per check, want 0", n)
 	}
 }
 
-// Whatever comes and goes, what is counted adds up, and at the end nothing is left.
+// The limiter's counters must stay consistent under random changes, and no state may leak.
 func TestPlacesAddUp(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -231,17 +233,18 @@ func TestPlacesAddUp(t *testing.T) {
 				pass(time.Minute)
 				addsUp(t, k)
 				if n := len(k.places.tenants) + len(k.byTarget) + len(k.due) + k.places.running; n != 0 {
-					t.Errorf("%d things are left", n)
+					t.Errorf("got %d leaked entries, want 0", n)
 				}
 				if n := testutil.CollectAndCount(k.metrics.waiting) + testutil.CollectAndCount(k.metrics.late); n != 0 {
-					t.Errorf("%d tenants are still shown", n)
+					t.Errorf("got %d leaked tenant series, want 0", n)
 				}
 			})
 		})
 	}
 }
 
-// addsUp fails where a Checker's counts aren't those of its probes, or where a check waits that may begin.
+// checkInvariants checks that the limiter's counters match the probes and that no queued check
+// could start.
 func addsUp(t *testing.T, k *Checker) {
 	t.Helper()
 	k.mu.Lock()
@@ -253,7 +256,7 @@ func addsUp(t *testing.T, k *Checker) {
 			waiting[s.of]++
 		}
 		if s.running == (s.at >= 0) {
-			t.Fatalf("running is %v, and its place is %d", s.running, s.at)
+			t.Fatalf("got running = %v with heap index %d, want a probe to be either running or in a heap", s.running, s.at)
 		}
 	}
 	running := 0
@@ -264,19 +267,19 @@ func addsUp(t *testing.T, k *Checker) {
 			if len(a.waiting) > 0 {
 				waits++
 				if k.places.may(a) {
-					t.Errorf("%s of %s waits for nothing", addr, id)
+					t.Errorf("address %s of tenant %s is queued although a slot is free", addr, id)
 				}
 			}
 			if a.probes != probes[a] || len(a.waiting) != waiting[a] || a.probes+a.running == 0 || (a.at >= 0) != (len(a.waiting) > 0) {
-				t.Errorf("%s of %s: %+v, of %d probes %d wait", addr, id, a, probes[a], waiting[a])
+				t.Errorf("address %s of tenant %s: got %+v, want %d probes with %d queued", addr, id, a, probes[a], waiting[a])
 			}
 		}
 		if of.running != all || len(of.waiting) != waits || len(of.addresses) == 0 || (of.at >= 0) != (waits > 0) {
-			t.Errorf("%s: %+v, of which %d are in flight, and %d addresses wait", id, of, all, waits)
+			t.Errorf("tenant %s: got %+v, want %d running checks and %d queued addresses", id, of, all, waits)
 		}
 		running += all
 	}
 	if running != k.places.running || running > k.places.limit {
-		t.Errorf("%d are in flight, %d counted", running, k.places.running)
+		t.Errorf("tenants have %d running checks and the limiter counts %d, want equal counts within the limit", running, k.places.running)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// saveAfter is how long changes are collected for one write of the file.
+// saveDelay is how long changes are batched before the cache file is written.
 const saveAfter = time.Second
 
-// readFile returns nothing where there is no file.
+// readFile reads the cache file. It returns nil if path is empty or does not exist.
 func readFile(path string) (map[string][]netip.Addr, error) {
 	if path == "" {
 		return nil, nil
@@ -33,7 +33,7 @@ func readFile(path string) (map[string][]netip.Addr, error) {
 	return out, nil
 }
 
-// writeFile replaces the file as a whole.
+// writeFile replaces the cache file atomically.
 func writeFile(path string, names map[string][]netip.Addr) error {
 	text, err := json.Marshal(names)
 	if err != nil {
@@ -56,7 +56,7 @@ func writeFile(path string, names map[string][]netip.Addr) error {
 	return nil
 }
 
-// save has the file written in a moment; r.mu is held.
+// scheduleSave writes the cache file after saveDelay. The caller must hold r.mu.
 func (r *Resolver) save() {
 	if r.o.File == "" || r.saving {
 		return
@@ -71,10 +71,10 @@ func (r *Resolver) save() {
 	})
 }
 
-// write writes the file; r.mu is held.
+// write writes the cache file immediately. The caller must hold r.mu.
 func (r *Resolver) write() {
 	r.saving = false
 	if err := writeFile(r.o.File, r.known()); err != nil {
-		r.o.Logger.Warn("what names stand for can't be remembered", "err", err)
+		r.o.Logger.Warn("failed to write DNS cache file", "err", err)
 	}
 }

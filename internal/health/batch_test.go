@@ -11,7 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Checks that are due within a moment begin together, none of them late, and by goroutines that are there already.
+// Checks that are due at nearly the same time must start together, on time, and on reused
+// goroutines.
 func TestChecksBeginTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const many, minutes = 150, 1
@@ -44,16 +45,16 @@ func TestChecksBeginTogether(t *testing.T) {
 			checks += n
 		}
 		if least := many * int(minutes*time.Minute/check.Interval) * 9 / 10; checks < least {
-			t.Errorf("%d checks, want %d", checks, least)
+			t.Errorf("got %d checks, want at least %d", checks, least)
 		}
 		if most := int(minutes * time.Minute / together); len(begins) > most {
-			t.Errorf("%d checks began at %d times, want %d at most", checks, len(begins), most)
+			t.Errorf("%d checks started in %d batches, want at most %d", checks, len(begins), most)
 		}
 		if most := check.Interval * 11 / 10; longest > most {
-			t.Errorf("%s went by between two checks, want %s at most", longest, most)
+			t.Errorf("got %s between two checks, want at most %s", longest, most)
 		}
 		if goroutines > many+20 {
-			t.Errorf("%d goroutines for %d probes", goroutines, many)
+			t.Errorf("got %d goroutines, want about one for each of %d probes", goroutines, many)
 		}
 	})
 }

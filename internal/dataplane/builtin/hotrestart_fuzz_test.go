@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inheritable opens a file of some kind, as it might come from a predecessor.
+// inheritable opens a TCP, UDP or Unix socket or /dev/null, depending on kind.
 func inheritable(t testing.TB, kind byte) int {
 	domain, typ := unix.AF_INET, unix.SOCK_STREAM
 	switch kind % 4 {
@@ -35,7 +35,7 @@ func inheritable(t testing.TB, kind byte) int {
 	return fd
 }
 
-// openFiles counts this process's.
+// openFiles returns the number of open file descriptors in this process.
 func openFiles(t testing.TB) int {
 	all, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -44,7 +44,7 @@ func openFiles(t testing.TB) int {
 	return len(all)
 }
 
-// Whatever a predecessor's parts say, and whatever files they are: nothing breaks, and no file is left open.
+// FuzzInherit checks that arbitrary metadata and file types cause no panic or descriptor leak.
 func FuzzInherit(f *testing.F) {
 	f.Add(`{"protocol":"TCP","at":"127.0.0.1:PORT"}`, byte(0), `{}`, byte(1))
 	f.Add(`{"protocol":"UDP","at":"127.0.0.1:PORT"}`, byte(1), `{"client":"127.0.0.9:9","frontend":{"Tenant":"tenant","LoadBalancer":"dns","Address":"127.0.0.1","Protocol":"UDP","Port":PORT},"member":{"UID":"m1","Address":"127.0.1.1"},"quiet":-9223372036854775808}`, byte(1))
@@ -76,6 +76,6 @@ func FuzzInherit(f *testing.F) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		d.Close(ctx)
-		poll.True(t, patience, "its files are closed", func() bool { return openFiles(t) <= before })
+		poll.True(t, patience, "all inherited files are closed", func() bool { return openFiles(t) <= before })
 	})
 }

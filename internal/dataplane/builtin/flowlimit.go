@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// perListener: of all flows one listener may hold this part, so that a flood to one leaves room to the others.
+	// One listener may hold MaxFlows/listenerFlowDivisor flows, so that flooding it does not starve
+	// other listeners.
 	perListener = 4
-	// perTenant: of all flows one tenant may hold this part, however many listeners it has.
+	// One tenant may hold MaxFlows/tenantFlowDivisor flows across all of its listeners.
 	perTenant = 2
-	// sampled flows are looked at to find an old one that makes room.
+	// evictionSampleSize is the number of flows sampled to choose one to evict.
 	sampled = 8
 )
 
-// tenantFlows are a tenant's flows, those included that are about to end.
+// tenantFlows holds a tenant's UDP flows, including those that are closing.
 type tenantFlows struct {
 	n  atomic.Int64
 	mu sync.Mutex
@@ -38,12 +39,13 @@ func (t *tenantFlows) remove(f *flow) {
 	delete(t.of, f)
 }
 
-// quiet is one that has been so for long, among a few; nil: there is none.
+// evictionCandidate returns the longest-idle flow of a random sample, or nil if there is no open
+// flow.
 func (t *tenantFlows) quiet() *flow {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var q quietest
-	for f := range t.of { // in no order
+	for f := range t.of { // Map iteration order randomizes the sample.
 		if q.look(f) {
 			break
 		}
@@ -55,7 +57,7 @@ func (u *datagrams) quiet() *flow {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	var q quietest
-	for _, f := range u.flows { // in no order
+	for _, f := range u.flows { // Map iteration order randomizes the sample.
 		if q.look(f) {
 			break
 		}
@@ -63,14 +65,14 @@ func (u *datagrams) quiet() *flow {
 	return q.flow
 }
 
-// quietest of those that it looked at.
+// idleSampler finds the longest-idle flow in a sample.
 type quietest struct {
 	flow  *flow
 	since int64
 	seen  int
 }
 
-// look says that it has seen enough.
+// sample adds f to the sample and reports whether the sample is complete.
 func (q *quietest) look(f *flow) bool {
 	if f.dead.Load() {
 		return false
@@ -93,7 +95,7 @@ func (d *Dataplane) flowsOf(t lb.TenantID) *tenantFlows {
 	return of.(*tenantFlows)
 }
 
-// largest is the tenant that has the most flows.
+// busiestTenant returns the flows of the tenant that has the most, or nil if there are no flows.
 func (d *Dataplane) largest() *tenantFlows {
 	var out *tenantFlows
 	most := int64(0)
@@ -106,8 +108,9 @@ func (d *Dataplane) largest() *tenantFlows {
 	return out
 }
 
-// room makes room for one flow more, if need be by ending one that has been quiet for long: of the same socket where
-// that has too many, of the same tenant where it has, else of the tenant that has the most.
+// ensureFlowCapacity reports whether a new flow can be created, and evicts an idle flow if
+// necessary. It evicts from the socket or tenant that is at its limit or, at the global limit, from
+// the tenant with the most flows.
 func (d *Dataplane) room(u *datagrams, t lb.TenantID) bool {
 	u.mu.Lock()
 	n := len(u.flows)

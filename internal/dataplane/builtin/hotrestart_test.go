@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sent are parts as another process gets them: files of their own.
+// dupFiles duplicates the file descriptors, as passing them to another process would.
 func sent(t testing.TB, parts []dataplane.Part) []dataplane.Part {
 	t.Helper()
 	out := make([]dataplane.Part, len(parts))
@@ -27,7 +27,7 @@ func sent(t testing.TB, parts []dataplane.Part) []dataplane.Part {
 	return out
 }
 
-// succeed starts a data plane with the same Program, to which p hands over.
+// hotRestart starts a new data plane for the given services and transfers the sockets of p to it.
 func (p *plane) succeed(services ...service) *plane {
 	p.Helper()
 	next := start(p.TB, Options{})
@@ -39,7 +39,7 @@ func (p *plane) succeed(services ...service) *plane {
 	return next
 }
 
-// upper counts UDP questions that got no answer, each client one flow for good.
+// udpLoad sends requests over long-lived UDP flows and counts lost replies and target changes.
 type upper struct {
 	stop        chan struct{}
 	wg          sync.WaitGroup
@@ -87,7 +87,7 @@ func TestHandOverLosesNothing(t *testing.T) {
 		})
 		next := p.succeed(web, dns)
 		if n := len(next.Observe().Draining) + len(next.Observe().Closing); n > 0 {
-			t.Errorf("%d drain although nothing does", n)
+			t.Errorf("got %d draining objects, want 0", n)
 		}
 		p = next
 	}
@@ -95,22 +95,22 @@ func TestHandOverLosesNothing(t *testing.T) {
 	close(d.stop)
 	d.wg.Wait()
 	if d.lost.Load() > 0 || d.moved.Load() > 0 {
-		t.Errorf("of %d datagrams %d were lost, and %d flows moved", d.asked.Load(), d.lost.Load(), d.moved.Load())
+		t.Errorf("sent %d datagrams: got %d lost and %d moved flows, want 0", d.asked.Load(), d.lost.Load(), d.moved.Load())
 	}
 	held.SetDeadline(time.Now().Add(patience))
 	if err := held.echoes(); err != nil {
-		t.Errorf("connection from before the first hand-over: %v", err)
+		t.Errorf("connection opened before the first hot restart failed: %v", err)
 	}
-	t.Logf("%d requests and %d datagrams beside %d hand-overs", u.requests.Load(), d.asked.Load(), times)
+	t.Logf("sent %d requests and %d datagrams during %d hot restarts", u.requests.Load(), d.asked.Load(), times)
 }
 
-// A client that the kernel has accepted and nobody yet is not lost with the process that could have.
+// A connection in the kernel's accept queue must survive the old process closing its listener.
 func TestHandOverKeepsTheQueue(t *testing.T) {
 	web, _, _ := pair(t)
 	p := start(t, Options{})
 	p.apply(web)
 	next := start(t, Options{})
-	next.Inherit(sent(t, p.Listeners())) // not applied: it accepts nothing
+	next.Inherit(sent(t, p.Listeners())) // next does not accept until Apply is called.
 	p.Suspend()
 	p.Yield()
 	waiting := make(chan error, 1)
@@ -125,7 +125,7 @@ func TestHandOverKeepsTheQueue(t *testing.T) {
 	defer timer.Stop()
 	select {
 	case err := <-waiting:
-		t.Fatalf("somebody answered, or refused: %v", err)
+		t.Fatalf("connect returned %v, want it to wait in the accept queue", err)
 	case <-timer.C:
 	}
 	next.apply(web)
@@ -143,10 +143,10 @@ func TestHandOverThatFailsIsUndone(t *testing.T) {
 	a := newAsker(t, dns.at)
 	a.mustHear(t)
 	if n := len(p.Suspend()); n != 1 {
-		t.Errorf("%d flows, want 1", n)
+		t.Errorf("got %d flows, want 1", n)
 	}
 	if name := a.once(silence); name != "" {
-		t.Errorf("%s answered while datagrams are held", name)
+		t.Errorf("got a reply from %s while suspended, want none", name)
 	}
 	p.Resume()
 	a.mustHear(t)
@@ -163,17 +163,17 @@ func TestSuccessorCountsWhatThePredecessorHasOpen(t *testing.T) {
 	next := p.succeed(web)
 	next.apply(draining(web, 0))
 	if n := next.draining(key); n < 1 {
-		t.Errorf("%d open on a member that drains, want those of the predecessor", n)
+		t.Errorf("got %d connections on the draining target, want the old process's connections counted", n)
 	}
 	next.apply()
 	if n := next.Observe().Closing[id]; n < 1 {
-		t.Errorf("%d open at a frontend that is gone, want those of the predecessor", n)
+		t.Errorf("got %d connections on the removed frontend, want the old process's connections counted", n)
 	}
-	// The predecessor follows the Program: its time is up there too.
+	// The old process still applies updates, so it enforces the drain timeout.
 	p.apply(draining(web, time.Millisecond))
 	c.mustBeCut(t)
 	p.apply()
-	poll.True(t, patience, "the predecessor has cut", func() bool {
+	poll.True(t, patience, "the old process has closed its connections to m1", func() bool {
 		for _, m := range p.Open().Members {
 			if m.Key == key {
 				return false
@@ -183,7 +183,7 @@ func TestSuccessorCountsWhatThePredecessorHasOpen(t *testing.T) {
 	})
 	next.Remain(dataplane.Open{})
 	if o := next.Observe(); len(o.Draining)+len(o.Closing) > 0 {
-		t.Errorf("the predecessor has gone, and %+v is left", o)
+		t.Errorf("got %+v after the old process exited, want nothing draining", o)
 	}
 }
 
@@ -196,13 +196,13 @@ func TestAfterTheHandOverOnlyTheSuccessorListens(t *testing.T) {
 	next := p.succeed(web)
 	p.apply(web, more)
 	if _, err := connect(more.at); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v from a frontend that came after the hand-over, want it refused", err)
+		t.Errorf("frontend added to the old process after the hot restart: got %v, want connection refused", err)
 	}
 	next.apply(web, more)
 	mustConnect(t, more.at)
 	next.apply(more)
 	if _, err := connect(web.at); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v, want it refused: the successor has closed it", err)
+		t.Errorf("frontend removed from the new process: got %v, want connection refused", err)
 	}
 }
 
@@ -212,7 +212,7 @@ func TestInheritedSocketsWithoutUseAreClosed(t *testing.T) {
 	p.apply(web)
 	p.succeed()
 	if _, err := connect(web.at); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v, want it refused", err)
+		t.Errorf("got %v, want connection refused", err)
 	}
 }
 
@@ -226,10 +226,10 @@ func TestHandedFlowsOfADrainingMemberStayCounted(t *testing.T) {
 	p.apply(s)
 	next := p.succeed(s)
 	if n := next.draining(key); n < 1 {
-		t.Errorf("%d flows drain", n)
+		t.Errorf("got %d draining flows, want at least 1", n)
 	}
 	if name := a.mustHear(t); name != "m1" {
-		t.Errorf("went to %s", name)
+		t.Errorf("got target %s, want m1", name)
 	}
-	poll.True(t, patience, "nothing is left in the predecessor", func() bool { o := p.Open(); return o.Empty() })
+	poll.True(t, patience, "the old process has no open flows", func() bool { o := p.Open(); return o.Empty() })
 }

@@ -7,14 +7,15 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// leaving knows what gets no new connection and has open ones.
+// drainTracker tracks the draining targets and retired frontends that still have open connections.
 type leaving struct {
 	changed chan struct{}
 
 	mu        sync.Mutex
 	members   map[*member]struct{}
 	frontends map[*frontend]struct{}
-	// served are the frontends of the Program: what of them has retired is not closing.
+	// served holds the frontend IDs in the Config. A retired frontend with one of these IDs was
+	// replaced, so it is not reported as closing.
 	served map[lb.FrontendID]struct{}
 }
 
@@ -93,7 +94,8 @@ func (l *leaving) observe() dataplane.Observation {
 	}
 	for m := range l.members {
 		open := m.open.Load()
-		// Gone from one group and served in another is not draining: nobody asks for it in the former.
+		// A target that was removed from one group but is active in another is not reported as
+		// draining.
 		if open == 0 || m.removed.Load() && m.target.serving.Load() > 0 {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Whatever is on the disk: what is taken from it is as a lookup would have it.
+// FuzzNamesFile checks that addresses from the cache file are normalized like lookup results.
 func FuzzNamesFile(f *testing.F) {
 	for _, text := range []string{
 		`{"a.example":["192.0.2.1","2001:db8::1"]}`, `{"a.example":["::ffff:192.0.2.1","192.0.2.1","fe80::1%eth0",""]}`, `{"a.example":null,"":["192.0.2.1"]}`,
@@ -40,12 +40,14 @@ func FuzzNamesFile(f *testing.F) {
 		}
 		r := New(Options{
 			Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Registerer: prometheus.NewRegistry(), File: path,
-			Lookup: func(context.Context, string) ([]netip.Addr, error) { return nil, errors.New("no name server answers") },
+			Lookup: func(context.Context, string) ([]netip.Addr, error) {
+				return nil, errors.New("DNS server is unreachable")
+			},
 		})
 		defer r.Close()
 		read, err := readFile(path)
 		if err != nil && len(read) > 0 {
-			t.Fatalf("%v, and %v", err, read)
+			t.Fatalf("readFile returned both error %v and entries %v", err, read)
 		}
 		names := []string{}
 		for name := range read {
@@ -54,11 +56,11 @@ func FuzzNamesFile(f *testing.F) {
 		r.SetNames(map[lb.TenantID][]string{"shop": names})
 		for name, all := range r.Addresses() {
 			if len(all) == 0 || len(all) > maxAddresses || !slices.IsSortedFunc(all, netip.Addr.Compare) || len(slices.Compact(slices.Clone(all))) < len(all) {
-				t.Errorf("%q stands for %v", name, all)
+				t.Errorf("%q resolved to %v, want a normalized address list", name, all)
 			}
 			for _, a := range all {
 				if !a.IsValid() || a.Is4In6() || a.Zone() != "" {
-					t.Errorf("%q stands for %v", name, a)
+					t.Errorf("%q resolved to %v, want a normalized address list", name, a)
 				}
 			}
 		}

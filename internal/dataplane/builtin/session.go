@@ -1,22 +1,23 @@
 package builtin
 
-// carried is what frontends and members hold: a TCP connection or a UDP flow.
+// session is a TCP connection or a UDP flow.
 type carried interface {
-	// cut ends it at once.
+	// abort terminates the session immediately.
 	cut()
-	// over says that it was cut or has ended.
+	// isClosed reports whether the session was aborted or has ended.
 	over() bool
-	// through is the frontend that it came by.
+	// frontend returns the frontend that accepted the session.
 	through() *frontend
 }
 
-// tie keeps one carried in one list. A list costs a connection no memory and no hashing.
+// link is an element of a sessionList. It is stored inside the session, so tracking a session needs
+// no allocation or hashing.
 type tie struct {
 	of         carried
 	prev, next *tie
 }
 
-// ties is a list. Its owner locks it.
+// sessionList is an intrusive doubly linked list. It is not safe for concurrent use.
 type ties struct {
 	first *tie
 	n     int
@@ -44,7 +45,7 @@ func (l *ties) remove(t *tie) {
 	l.n--
 }
 
-// all returns what is held, for use without the lock.
+// all returns a copy of the list that the caller can use after releasing its lock.
 func (l *ties) all() []carried {
 	out := make([]carried, 0, l.n)
 	for t := l.first; t != nil; t = t.next {

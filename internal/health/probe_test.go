@@ -18,7 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// answer is an HTTP server that answers each path with the status in it.
+// respond is an HTTP handler that returns the status code or behavior named in the path.
 func answer(w http.ResponseWriter, r *http.Request) {
 	switch strings.TrimPrefix(r.URL.Path, "/") {
 	case "":
@@ -60,28 +60,28 @@ func TestAsk(t *testing.T) {
 		alive string
 		err   string
 	}{
-		{name: "a port that listens", kind: lb.CheckTCP, of: plainServer.Listener.Addr()},
-		{name: "a port that doesn't", kind: lb.CheckTCP, of: gone.Addr(), err: "connecting: connection refused"},
+		{name: "open port", kind: lb.CheckTCP, of: plainServer.Listener.Addr()},
+		{name: "closed port", kind: lb.CheckTCP, of: gone.Addr(), err: "connecting: connection refused"},
 		{name: "200", kind: lb.CheckHTTP, of: plainServer.Listener.Addr()},
 		{name: "a redirect is not followed", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/302"},
-		{name: "a long answer", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/big"},
+		{name: "large response", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/big"},
 		{name: "503", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/503", err: "status 503"},
 		{name: "403", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", err: "status 403"},
 		{name: "403 accepted", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", alive: "401,403"},
-		{name: "403 is not 40", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", alive: "40,4030", err: "status 403"},
-		{name: "no answer", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/hang", err: "reading the answer: timed out"},
-		{name: "no HTTP", kind: lb.CheckHTTP, of: silent, err: "the answer is not HTTP"},
-		{name: "a second request smuggled", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/ HTTP/1.1\r\n\r\nDELETE /", err: `path "/ HTTP/1.1\r\n\r\nDELETE /" can't be asked for`},
-		{name: "https with nobody's certificate", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr()},
+		{name: "status codes must match exactly", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", alive: "40,4030", err: "status 403"},
+		{name: "no response", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/hang", err: "reading the response: timed out"},
+		{name: "non-HTTP response", kind: lb.CheckHTTP, of: silent, err: "malformed HTTP response"},
+		{name: "request smuggling", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/ HTTP/1.1\r\n\r\nDELETE /", err: `invalid health check path "/ HTTP/1.1\r\n\r\nDELETE /"`},
+		{name: "https with untrusted certificate", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr()},
 		{name: "https 503", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr(), path: "/503", err: "status 503"},
 		{name: "https 403 accepted", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr(), path: "/403", alive: "403"},
-		{name: "https to plain http", kind: lb.CheckHTTPS, of: plainServer.Listener.Addr(), err: "shaking hands: tls: first record does not look like a TLS handshake"},
+		{name: "https to plain http", kind: lb.CheckHTTPS, of: plainServer.Listener.Addr(), err: "TLS handshake: tls: first record does not look like a TLS handshake"},
 		{name: "http to https", kind: lb.CheckHTTP, of: tlsServer.Listener.Addr(), err: "status 400"},
-		{name: "unknown", kind: "GRPC", of: plainServer.Listener.Addr(), err: `check "GRPC" is not known`},
+		{name: "unknown", kind: "GRPC", of: plainServer.Listener.Addr(), err: `unsupported health check type "GRPC"`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			where := test.of.(*net.TCPAddr).AddrPort()
-			timeout := 10 * time.Second // A busy machine takes its time to shake hands.
+			timeout := 10 * time.Second // The TLS handshake can be slow on a busy machine.
 			if strings.HasSuffix(test.err, "timed out") {
 				timeout = 300 * time.Millisecond
 			}
@@ -102,8 +102,8 @@ func text(err error) string {
 	return err.Error()
 }
 
-// A lenient check is one of TCP where no HTTP is spoken, or who asks or what for is refused; a member that hangs, or says itself that
-// it is not ready, fails it.
+// A lenient check passes if the target uses another protocol or rejects the client or path. It
+// fails if the target hangs or returns a 5xx status.
 func TestALenientCheckFallsBackToTCP(t *testing.T) {
 	plainServer, tlsServer := httptest.NewServer(http.HandlerFunc(answer)), httptest.NewTLSServer(http.HandlerFunc(answer))
 	defer plainServer.Close()
@@ -112,7 +112,7 @@ func TestALenientCheckFallsBackToTCP(t *testing.T) {
 	mutual.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
 	mutual.StartTLS()
 	defer mutual.Close()
-	hangs, err := net.Listen("tcp4", "127.0.0.1:0") // the kernel takes the connection, and nobody reads
+	hangs, err := net.Listen("tcp4", "127.0.0.1:0") // The kernel completes the TCP handshake, but the server never reads.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,28 +121,28 @@ func TestALenientCheckFallsBackToTCP(t *testing.T) {
 		of        net.Addr
 		path, err string
 	}{
-		"ready":              {tlsServer.Listener.Addr(), "/", ""},
-		"anonymous refused":  {tlsServer.Listener.Addr(), "/403", ""},
-		"not ready":          {tlsServer.Listener.Addr(), "/503", "status 503"},
-		"wants an identity":  {mutual.Listener.Addr(), "/", ""},
-		"knows no such path": {tlsServer.Listener.Addr(), "/404", ""},
-		"plain HTTP":         {plainServer.Listener.Addr(), "/503", ""},
-		"no HTTP at all":     {echo(t), "/", ""},
-		"hangs":              {hangs.Addr(), "/", "shaking hands: timed out"},
+		"ready":                {tlsServer.Listener.Addr(), "/", ""},
+		"anonymous forbidden":  {tlsServer.Listener.Addr(), "/403", ""},
+		"not ready":            {tlsServer.Listener.Addr(), "/503", "status 503"},
+		"client cert required": {mutual.Listener.Addr(), "/", ""},
+		"path not found":       {tlsServer.Listener.Addr(), "/404", ""},
+		"plain HTTP":           {plainServer.Listener.Addr(), "/503", ""},
+		"not HTTP":             {echo(t), "/", ""},
+		"hangs":                {hangs.Addr(), "/", "TLS handshake: timed out"},
 	} {
 		timeout := 10 * time.Second
-		if c.err == "shaking hands: timed out" {
+		if c.err == "TLS handshake: timed out" {
 			timeout = 300 * time.Millisecond
 		}
 		where := c.of.(*net.TCPAddr).AddrPort()
 		got := text(ask(lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: lb.CheckHTTPS, Port: where.Port(), Path: c.path, Timeout: timeout, Lenient: true}}))
 		if got != c.err {
-			t.Errorf("%s: %q, not %q", name, got, c.err)
+			t.Errorf("%s: got %q, want %q", name, got, c.err)
 		}
 	}
 }
 
-// A member that shakes hands, takes the question and is silent fails a lenient check too, when the time of the check is over.
+// A lenient check times out if the target reads the request but never responds.
 func TestALenientCheckWaitsForTheAnswerNoLongerThanItsTimeout(t *testing.T) {
 	has := httptest.NewTLSServer(http.NotFoundHandler())
 	has.Close()
@@ -152,20 +152,20 @@ func TestALenientCheckWaitsForTheAnswerNoLongerThanItsTimeout(t *testing.T) {
 		defer near.Close()
 		taken := make(chan error, 1)
 		go func() {
-			server := tls.Server(far, &tls.Config{Certificates: certificates, SessionTicketsDisabled: true}) // a pipe holds no tickets
+			server := tls.Server(far, &tls.Config{Certificates: certificates, SessionTicketsDisabled: true}) // Sending tickets would block on the unbuffered pipe.
 			r, err := http.ReadRequest(bufio.NewReader(server))
 			if err == nil && r.URL.Path != "/readyz" {
-				err = errors.New("asked for " + r.URL.Path)
+				err = errors.New("unexpected request path " + r.URL.Path)
 			}
 			taken <- err
 		}()
 		began := time.Now()
 		err := verdict(near, "10.0.0.1:6443", lb.Check{Kind: lb.CheckHTTPS, Path: "/readyz", Timeout: 3 * time.Second, Lenient: true}, began.Add(3*time.Second))
-		if got := text(err); got != "reading the answer: timed out" {
-			t.Errorf("%q", got)
+		if got := text(err); got != "reading the response: timed out" {
+			t.Errorf("got %q, want a response timeout", got)
 		}
-		if got := time.Since(began); got != 3*time.Second { // of a clock that stands still while anything runs
-			t.Errorf("after %s", got)
+		if got := time.Since(began); got != 3*time.Second { // The fake clock makes the duration exact.
+			t.Errorf("timed out after %s, want 3s", got)
 		}
 		if err := <-taken; err != nil {
 			t.Error(err)
@@ -173,7 +173,8 @@ func TestALenientCheckWaitsForTheAnswerNoLongerThanItsTimeout(t *testing.T) {
 	})
 }
 
-// A lenient check finds out who is dead as soon as one that only connects does, however long it would wait for an answer.
+// A lenient check must detect a dead target as quickly as a TCP check, even with a long response
+// timeout.
 func TestALenientCheckConnectsWithinASecond(t *testing.T) {
 	for _, c := range []struct {
 		check lb.Check
@@ -184,12 +185,12 @@ func TestALenientCheckConnectsWithinASecond(t *testing.T) {
 		{lb.Check{Kind: lb.CheckHTTPS, Timeout: 3 * time.Second}, 3 * time.Second},
 	} {
 		if d := dialer(c.check); d.Timeout != c.want {
-			t.Errorf("%+v: %s", c.check, d.Timeout)
+			t.Errorf("%+v: got connect timeout %s, want %s", c.check, d.Timeout, c.want)
 		}
 	}
 }
 
-// echo is a server that sends back what it gets.
+// echo starts a TCP echo server and returns its address.
 func echo(t *testing.T) net.Addr {
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -211,7 +212,7 @@ func echo(t *testing.T) net.Addr {
 	return ln.Addr()
 }
 
-// BenchmarkCheck is what one check costs, kernel and both ends included.
+// BenchmarkCheck measures one check, including the time spent in the kernel and the server.
 func BenchmarkCheck(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(answer))
 	defer server.Close()
@@ -227,7 +228,7 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// BenchmarkSetProbes tells 10,000 probes that nothing has changed.
+// BenchmarkSetProbes measures SetProbes with 10,000 unchanged probes.
 func BenchmarkSetProbes(b *testing.B) {
 	c := newChecker(Options{}, func(lb.Probe) error { return nil })
 	defer c.Close()

@@ -7,7 +7,6 @@ import (
 	"time"
 )
 
-// TestSilentMemberCostsOneClientATimeout has a member whose host takes connects and answers none.
 func TestSilentMemberCostsOneClientATimeout(t *testing.T) {
 	web, m1, _ := pair(t)
 	m1.stop()
@@ -16,18 +15,18 @@ func TestSilentMemberCostsOneClientATimeout(t *testing.T) {
 	p.apply(web)
 	for range 50 {
 		if c := mustConnect(t, web.at); c.name != "m2" {
-			t.Fatalf("went to %s", c.name)
+			t.Fatalf("got target %s, want m2", c.name)
 		}
 	}
 	if n := p.suspected(netip.MustParseAddr("127.0.1.1")); n != 1 {
-		t.Errorf("the silent member was tried and told to health %d times for 50 clients, want once", n)
+		t.Errorf("got %d attempts on the unresponsive target for 50 clients, want 1", n)
 	}
 	if n := counter(t, p.metrics.targets[[2]string{"tenant", "m1"}].connects[timedOut]); n != 1 {
-		t.Errorf("%v timeouts are counted, want 1", n)
+		t.Errorf("got %v timeouts in the metric, want 1", n)
 	}
 }
 
-// keepSilent listens at where with a backlog that is full.
+// listenUnresponsive listens with a full backlog, so that connection attempts time out.
 func keepSilent(t *testing.T, where netip.AddrPort) {
 	t.Helper()
 	open := func() int {

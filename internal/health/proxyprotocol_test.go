@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// listen serves each connection of a test's listener in turn.
+// listen starts a TCP server that handles one connection at a time.
 func listen(t *testing.T, address string, serve func(net.Conn)) netip.AddrPort {
 	t.Helper()
 	ln, err := net.Listen("tcp", address)
@@ -63,13 +63,13 @@ func TestACheckOfAProxiedPortBeginsWithAHeader(t *testing.T) {
 			}
 			p.Check.ProxyProtocol = 0
 			if err := ask(p); err == nil {
-				t.Error("it was taken without a header, too")
+				t.Error("check passed without a PROXY header, want an error")
 			}
 		})
 	}
 	where := echo(t).(*net.TCPAddr).AddrPort()
 	err := ask(lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: where.Port(), Timeout: 10 * time.Second, ProxyProtocol: 3}})
-	if text(err) != "version 3 of the PROXY protocol is not known" {
+	if text(err) != "unsupported PROXY protocol version 3" {
 		t.Error(err)
 	}
 }
@@ -84,7 +84,7 @@ func TestATCPCheckSendsTheHeaderToo(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line := <-got; line != "PROXY UNKNOWN\r\n" {
-		t.Errorf("got %q", line)
+		t.Errorf("got %q, want a PROXY UNKNOWN header", line)
 	}
 }
 

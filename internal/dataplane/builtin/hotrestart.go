@@ -17,18 +17,18 @@ import (
 
 var _ dataplane.Heritable = (*Dataplane)(nil)
 
-// bound is where a socket is bound on this host.
+// bindKey identifies a socket by its protocol and local address.
 type bound struct {
 	Protocol lb.Protocol    `json:"protocol"`
 	At       netip.AddrPort `json:"at"`
 }
 
-// handedFlow is a flow, as its successor needs it; its file is the socket to its member.
+// flowState describes a UDP flow to the new process. It accompanies the flow's upstream socket.
 type handedFlow struct {
 	Client   netip.AddrPort `json:"client"`
 	Frontend lb.FrontendID  `json:"frontend"`
 	Member   lb.MemberKey   `json:"member"`
-	// Quiet is how long no datagram has gone either way.
+	// Idle is the time since the last datagram in either direction.
 	Quiet time.Duration `json:"quiet"`
 }
 
@@ -36,7 +36,7 @@ func (d *Dataplane) boundTo(s lb.Socket) bound {
 	return bound{s.Protocol, netip.AddrPortFrom(d.o.bindAddress(s.Address), s.Port)}
 }
 
-// fdOf is c's file descriptor, which stays c's; -1: it is closed.
+// fdOf returns the file descriptor of c without duplicating it, or -1 if c is closed.
 func fdOf(c interface {
 	Control(func(fd uintptr)) error
 }) int {
@@ -50,12 +50,12 @@ func fdOf(c interface {
 func part(what any, fd int) dataplane.Part {
 	b, err := json.Marshal(what)
 	if err != nil {
-		panic(err) // plain values only
+		panic(err) // The metadata types always marshal.
 	}
 	return dataplane.Part{What: string(b), FD: fd}
 }
 
-// Listeners implements dataplane.Heritable.
+// Listeners implements dataplane.HotRestarter.
 func (d *Dataplane) Listeners() []dataplane.Part {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -68,7 +68,7 @@ func (d *Dataplane) Listeners() []dataplane.Part {
 	return out
 }
 
-// fd is that of l's socket; -1: it has none.
+// fd returns the file descriptor of the listener, or -1 if it is not open.
 func (l *listener) fd() int {
 	switch {
 	case l.ln != nil:
@@ -81,7 +81,7 @@ func (l *listener) fd() int {
 	return -1
 }
 
-// Suspend implements dataplane.Heritable.
+// Suspend implements dataplane.HotRestarter.
 func (d *Dataplane) Suspend() []dataplane.Part {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -101,7 +101,7 @@ func (d *Dataplane) Suspend() []dataplane.Part {
 	return out
 }
 
-// Resume implements dataplane.Heritable.
+// Resume implements dataplane.HotRestarter.
 func (d *Dataplane) Resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -112,18 +112,18 @@ func (d *Dataplane) Resume() {
 	}
 }
 
-// Yield implements dataplane.Heritable.
+// Yield implements dataplane.HotRestarter.
 func (d *Dataplane) Yield() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.yielded = true
 	d.assigned.yield()
 	for s, l := range d.listeners {
-		l.close() // Its frontend stays: clients that were accepted a moment ago look for it.
+		l.close() // Keep l.front for TCP connections that were just accepted.
 		if l.udp != nil {
 			l.front.Store(nil)
 			for _, f := range l.udp.all() {
-				f.cut() // It lives on in the successor, which has its socket too.
+				f.cut() // The flow continues in the new process, which has a copy of its socket.
 			}
 			l.udp.stop()
 		}
@@ -132,7 +132,8 @@ func (d *Dataplane) Yield() {
 	clear(d.unbound)
 }
 
-// Open implements dataplane.Heritable. Its cost follows what is served, not what is open.
+// OpenConnections implements dataplane.HotRestarter. Its cost depends on the number of targets and
+// frontends, not connections.
 func (d *Dataplane) Open() dataplane.Open {
 	members, frontends := d.counts()
 	if r := d.remain.Load(); r != nil {
@@ -157,7 +158,7 @@ func (d *Dataplane) Open() dataplane.Open {
 	return out
 }
 
-// counts is what is open in this process.
+// counts returns the open connections of this process by target and by frontend.
 func (d *Dataplane) counts() (map[targetKey]int64, map[lb.FrontendID]int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -185,7 +186,7 @@ func (d *Dataplane) counts() (map[targetKey]int64, map[lb.FrontendID]int64) {
 	return members, frontends
 }
 
-// Inherit implements dataplane.Heritable.
+// Inherit implements dataplane.HotRestarter.
 func (d *Dataplane) Inherit(parts []dataplane.Part) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -193,7 +194,7 @@ func (d *Dataplane) Inherit(parts []dataplane.Part) {
 	for _, p := range parts {
 		var b bound
 		if err := json.Unmarshal([]byte(p.What), &b); err != nil {
-			d.log.Error("inherited socket is not understood", "what", p.What, "err", err)
+			d.log.Error("failed to parse metadata of inherited socket", "metadata", p.What, "err", err)
 			unix.Close(p.FD)
 			continue
 		}
@@ -204,7 +205,7 @@ func (d *Dataplane) Inherit(parts []dataplane.Part) {
 	}
 }
 
-// heir takes the inherited socket for s, if there is one.
+// takeInherited claims the inherited socket for s. It returns nil if there is none.
 func (d *Dataplane) heir(s lb.Socket) *os.File {
 	b := d.boundTo(s)
 	fd, ok := d.inherited[b]
@@ -215,11 +216,11 @@ func (d *Dataplane) heir(s lb.Socket) *os.File {
 	return os.NewFile(uintptr(fd), s.String())
 }
 
-// Adopt implements dataplane.Heritable.
+// Adopt implements dataplane.HotRestarter.
 func (d *Dataplane) Adopt(parts []dataplane.Part) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for b, fd := range d.inherited { // The Program has no use for them.
+	for b, fd := range d.inherited { // Close the sockets that the first Apply did not claim.
 		unix.Close(fd)
 		delete(d.inherited, b)
 	}
@@ -237,7 +238,8 @@ func (d *Dataplane) Adopt(parts []dataplane.Part) {
 	}
 }
 
-// adopt goes on with a flow; false: its frontend or member is not served here.
+// adopt resumes a flow of the old process. It returns false if the flow's frontend or target does
+// not exist in this process.
 func (d *Dataplane) adopt(h handedFlow, fd int) bool {
 	front := d.frontends[h.Frontend]
 	l := d.listeners[h.Frontend.Socket()]
@@ -263,13 +265,14 @@ func (d *Dataplane) adopt(h handedFlow, fd int) bool {
 	return true
 }
 
-// Remain implements dataplane.Heritable.
+// SetPredecessorConnections implements dataplane.HotRestarter.
 func (d *Dataplane) Remain(o dataplane.Open) {
 	d.remain.Store(&o)
 	d.leaving.notify()
 }
 
-// addRemain adds to o what the predecessor has open and this one's Program doesn't serve.
+// addPredecessorConnections adds to o the old process's connections whose target or frontend is
+// draining or removed.
 func (d *Dataplane) addRemain(o *dataplane.Observation) {
 	r := d.remain.Load()
 	if r == nil || r.Empty() {
@@ -295,7 +298,7 @@ func (d *Dataplane) addRemain(o *dataplane.Observation) {
 	}
 }
 
-// filePacketConn makes a socket of an inherited file.
+// filePacketConn converts an inherited file to a UDP socket and closes the file.
 func filePacketConn(f *os.File) (*net.UDPConn, error) {
 	defer f.Close()
 	c, err := net.FilePacketConn(f)
@@ -305,7 +308,7 @@ func filePacketConn(f *os.File) (*net.UDPConn, error) {
 	u, ok := c.(*net.UDPConn)
 	if !ok {
 		c.Close()
-		return nil, fmt.Errorf("the inherited socket is one of %s, not of UDP", c.LocalAddr().Network())
+		return nil, fmt.Errorf("inherited socket has network %s, expected UDP", c.LocalAddr().Network())
 	}
 	return u, nil
 }

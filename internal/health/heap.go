@@ -2,14 +2,15 @@ package health
 
 import "container/heap"
 
-// entry knows its place in a pile, -1 while it is in none, and what comes before it there.
+// entry is an element of an indexedHeap. It stores its own index, which is -1 while it is not in a
+// heap.
 type entry[T any] interface {
 	comparable
 	before(other T) bool
 	place() *int
 }
 
-// pile is a heap whose entries can be found in it, by container/heap.
+// indexedHeap implements heap.Interface and keeps each entry's index up to date.
 type pile[T entry[T]] []T
 
 func (p pile[T]) Len() int           { return len(p) }
@@ -32,7 +33,7 @@ func (p *pile[T]) Pop() any {
 	return e
 }
 
-// sort puts e where it belongs in p, if it belongs in there at all.
+// updateHeap inserts or repositions e if belongs is true, and removes it otherwise.
 func sort[T entry[T]](p *pile[T], e T, belongs bool) {
 	switch at := *e.place(); {
 	case belongs && at < 0:

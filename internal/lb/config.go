@@ -1,0 +1,318 @@
+package lb
+
+import (
+	"fmt"
+	"net/netip"
+	"time"
+)
+
+// TenantID is the hub namespace that a Snapshot was built from.
+type TenantID string
+
+// GroupID identifies a Group within its tenant. It is derived from the selector and IP family.
+type GroupID string
+
+// PoolID identifies a Pool within its tenant.
+type PoolID string
+
+// Protocol is the transport protocol of a Frontend.
+type Protocol string
+
+const (
+	TCP  Protocol = "TCP"
+	UDP  Protocol = "UDP"
+	SCTP Protocol = "SCTP"
+)
+
+// Hash selects the client attributes that are hashed to choose a target.
+type Hash string
+
+const (
+	// HashFlow hashes the client's address and port.
+	HashFlow Hash = "Flow"
+	// HashClientIP hashes only the client's address.
+	HashClientIP Hash = "ClientIP"
+)
+
+// CheckKind is the protocol of a health check.
+type CheckKind string
+
+const (
+	CheckNone  CheckKind = "None"
+	CheckTCP   CheckKind = "TCP"
+	CheckHTTP  CheckKind = "HTTP"
+	CheckHTTPS CheckKind = "HTTPS"
+)
+
+// Check configures a health check. It is comparable, so pools with equal Checks share one probe per
+// address.
+type Check struct {
+	Kind CheckKind
+	// Port is the port to check. It is 0 only for CheckNone.
+	Port uint16
+	// Path is the request path for CheckHTTP and CheckHTTPS.
+	Path string
+	// Interval is the time between checks. Timeout limits each check.
+	Interval, Timeout time.Duration
+	// Rise is the number of consecutive successes that make a target healthy. Fall is the number of
+	// consecutive failures that make it unhealthy.
+	Rise, Fall int
+	// AdditionalStatusCodes is a sorted, comma-separated list of HTTP status codes that pass in
+	// addition to 200-399.
+	Alive string
+	// Lenient makes the check pass if the target accepts the connection within a second, unless it
+	// then times out or returns an HTTP status of 500 or above.
+	Lenient bool
+	// ProxyProtocol is the version of the PROXY header that the check sends, or 0 for none. The
+	// header carries no client address (UNKNOWN or LOCAL).
+	ProxyProtocol int
+}
+
+// String returns the short form used in reports, such as HTTP:10256/healthz.
+func (c Check) String() string {
+	if c.Kind == CheckNone || c.Kind == "" {
+		return string(CheckNone)
+	}
+	return fmt.Sprintf("%s:%d%s", c.Kind, c.Port, c.Path)
+}
+
+// Probe is a health check of one address, shared by all pools that use it. It is comparable.
+type Probe struct {
+	Check   Check
+	Address netip.Addr
+}
+
+// HealthStatus is the state of a probe. The zero value, Unchecked, means that there is no result
+// yet.
+type Verdict int
+
+const (
+	// Unchecked targets receive traffic.
+	Unchecked Verdict = iota
+	Healthy
+	Unhealthy
+)
+
+func (v Verdict) String() string {
+	switch v {
+	case Healthy:
+		return "Healthy"
+	case Unhealthy:
+		return "Unhealthy"
+	}
+	return "Unchecked"
+}
+
+// HealthStatuses holds the results of one Check by address. A missing address is Unchecked.
+type Verdicts map[netip.Addr]Verdict
+
+// Health holds the results of all health checks.
+type Health map[Check]Verdicts
+
+// Status returns the health status of an address. It returns Healthy if c disables health checking.
+func (h Health) Of(c Check, a netip.Addr) Verdict {
+	if c.Kind == CheckNone || c.Kind == "" {
+		return Healthy
+	}
+	return h[c][a]
+}
+
+// DrainUnset is the value of Target.DrainTimeout that selects the Pool's DrainTimeout.
+const DrainUnset time.Duration = -1
+
+// TargetKey identifies a target within its tenant. A recreated target has a new UID and inherits no
+// state.
+type MemberKey struct {
+	UID     string
+	Address netip.Addr
+}
+
+// Target is one backend address in a Group.
+type Member struct {
+	// UID is unique among the targets of a tenant.
+	UID string
+	// Name is the display name of the target.
+	Name string
+	// TargetGroup and GroupUID are the name and UID of the TargetGroup that lists the target.
+	TargetGroup, GroupUID string
+	Address               netip.Addr
+	Zone                  string
+	// Weight is the target's relative share of new connections. A target with weight 0 gets none,
+	// unless all targets have weight 0.
+	Weight int
+	// Ready is the readiness reported by the target's cluster, for data planes without health checks.
+	Ready bool
+	// Draining targets get no new connections. Open connections are closed after DrainTimeout, where
+	// 0 means no limit and DrainUnset means the Pool's DrainTimeout.
+	Draining bool
+	DrainFor time.Duration
+}
+
+// Key returns the key that identifies the target within its tenant.
+func (m *Member) Key() MemberKey { return MemberKey{m.UID, m.Address} }
+
+// Group is the union of the TargetGroups that match one selector, for one IP family. Targets are
+// unique and sorted by UID, then address.
+type Group struct {
+	ID      GroupID
+	Members []Member
+}
+
+// Pool combines a Group with a target port and balancing settings. One or more Frontends send
+// traffic to it.
+type Pool struct {
+	ID    PoolID
+	Group GroupID
+	// Port is the destination port on the targets.
+	Port  uint16
+	Check Check
+	Hash  Hash
+	// FailOpen sends traffic to all targets when all of them are Unhealthy.
+	FailOpen bool
+	// Zone, if set, restricts new connections to targets in that zone for as long as one of them is
+	// eligible and not Unhealthy.
+	Zone string
+	// PreserveSourceIP forwards traffic with the client's source IP instead of this host's. Targets
+	// must then route their replies through this host.
+	KeepClient bool
+	// DrainTimeout limits how long connections of removed targets and frontends stay open. Zero means
+	// no limit.
+	DrainTimeout time.Duration
+}
+
+// FrontendID identifies a Frontend. It is comparable.
+type FrontendID struct {
+	Tenant       TenantID
+	LoadBalancer string
+	Address      netip.Addr
+	Protocol     Protocol
+	Port         uint16
+}
+
+// Socket returns the socket that the frontend listens on.
+func (f FrontendID) Socket() Socket { return Socket{f.Address, f.Protocol, f.Port} }
+
+// Socket is an address, protocol and port of this host. It is comparable.
+type Socket struct {
+	Address  netip.Addr
+	Protocol Protocol
+	Port     uint16
+}
+
+func (s Socket) String() string {
+	return fmt.Sprintf("%s/%s", netip.AddrPortFrom(s.Address, s.Port), s.Protocol)
+}
+
+// Frontend is one port of one LoadBalancer on one address.
+type Frontend struct {
+	ID FrontendID
+	// Name is the display name of the port.
+	Name string
+	Pool PoolID
+	// Sources lists the allowed client ranges. If it is empty, all clients are allowed. The prefixes
+	// are masked, sorted, disjoint and of the frontend's IP family.
+	Sources []netip.Prefix
+	// AffinityTimeout is how long a client sticks to its target if the Pool uses HashClientIP.
+	AffinityTimeout time.Duration
+	// IdleTimeout is how long a connection or UDP flow may be idle before it is closed. Zero means no
+	// limit for connections and the data plane's default for UDP flows.
+	IdleTimeout time.Duration
+	// ProxyProtocol is the version of the PROXY header sent to targets, or 0 for none.
+	ProxyProtocol int
+	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
+	// data plane removes only addresses that it added.
+	Assign bool
+}
+
+// Listener is a socket on this host and the frontends that use it. There is currently exactly one
+// frontend; the slice leaves room for routing by server name.
+type Listener struct {
+	Socket    Socket
+	Frontends []FrontendID
+}
+
+// Kinds of objects that a Problem can refer to.
+const (
+	KindLoadBalancer = "LoadBalancer"
+	KindTargetGroup  = "TargetGroup"
+)
+
+// ObjectRef identifies the object, or part of an object, that a Problem affects.
+type ObjectRef struct {
+	Kind, Namespace, Name string
+	// Port and Protocol select one port. Port 0 means the whole object.
+	Port     uint16
+	Protocol Protocol
+	// Address selects one of the LoadBalancer's addresses. The zero value means all of them.
+	Address netip.Addr
+}
+
+// Effect is the consequence of a Problem.
+type Effect int
+
+const (
+	// Rejected means that the object is not served.
+	Refused Effect = iota
+	// Degraded means that the object is served, but Problem.Field is ignored.
+	ServedWithout
+)
+
+func (e Effect) String() string {
+	if e == ServedWithout {
+		return "ServedWithout"
+	}
+	return "Refused"
+}
+
+// Problem explains why an object is rejected or one of its fields is ignored. Reason is an API
+// condition reason. Message states the cause and then the fix.
+type Problem struct {
+	Object  ObjectRef
+	Field   string
+	Reason  string
+	Message string
+	Effect  Effect
+}
+
+// UnresolvedTarget is a target specified by DNS name that resolves to no usable address, or to some
+// addresses that cannot be used.
+type Absent struct {
+	// TargetGroup and GroupUID identify the TargetGroup. UID and Target identify the target within
+	// it.
+	TargetGroup, GroupUID, UID, Target string
+	// Name is the DNS name.
+	Name string
+	// Used counts the resolved addresses that are in use. If it is 0, the target gets no traffic.
+	Used int
+	// Disallowed counts resolved addresses that are not permitted as targets. OverLimit counts those
+	// dropped because there are too many.
+	Outside, Beyond int
+}
+
+// Snapshot is the configuration of one tenant.
+type Snapshot struct {
+	// Frontends is sorted by LoadBalancer, address, protocol and port.
+	Frontends []*Frontend
+	Pools     map[PoolID]*Pool
+	Groups    map[GroupID]*Group
+	// Problems lists validation errors in the API objects, sorted by object, field and reason. Any
+	// reader of the objects finds the same errors, so the proxy need not report them.
+	Problems []Problem
+	// Rejected lists objects that this proxy does not serve, or serves only in their last valid
+	// version, for reasons local to the proxy. The proxy must report them. The order is the same as
+	// in Problems.
+	Refused []Problem
+	// Unresolved lists the non-draining DNS targets that are not fully usable, sorted by TargetGroup,
+	// then UID. The proxy must report them.
+	Absent []Absent
+}
+
+// Config is the complete configuration of a proxy. If two frontends request the same socket, the
+// address allocation decides which one gets it. The other is listed in its tenant's
+// Snapshot.Rejected.
+type Program struct {
+	Tenants map[TenantID]*Snapshot
+	// Listeners has one entry per socket, sorted by address, protocol and port.
+	Listeners []Listener
+	Health    Health
+}
