@@ -10,46 +10,48 @@ import (
 	"time"
 )
 
-// sizes are what changes are measured at.
+// Every kind of change is measured with every combination of frontend and target count.
 var (
 	frontendSizes = []int{10, 1000, 10000}
 	memberSizes   = []int{3, 50}
 	changeKinds   = []change{memberOut, memberIn, frontendAdded, frontendGone}
 )
 
-// once is one change.
+// changeSample holds the measurements of one configuration change.
 type once struct {
-	// Effect is from before lb.Diff to the first connection that went the new way having ended; connections are made every
-	// few hundred microseconds. Apply is the call, Diff the comparison before it.
+	// Effect is the time from the start of lb.Diff until a probe connection has observed the change.
+	// Probes run every few hundred microseconds. Apply and Diff are the durations of those calls.
 	Effect time.Duration `json:"effect"`
 	Apply  time.Duration `json:"apply"`
 	Diff   time.Duration `json:"diff"`
-	// CPU and DiffCPU of the thread, in Apply and in Diff.
+	// CPU and DiffCPU are the thread's CPU time in Apply and lb.Diff.
 	CPU     time.Duration `json:"cpu"`
 	DiffCPU time.Duration `json:"diffCPU"`
-	// Relapses are connections that went the old way after one had gone the new.
+	// Relapses counts connections that used the old configuration after one had used the new one.
 	Relapses int `json:"relapses"`
 }
 
-// changeCase is one data plane at one size.
+// changeCase holds the results for one data plane and configuration size.
 type changeCase struct {
 	Plane     string `json:"plane"`
 	Frontends int    `json:"frontends"`
 	Members   int    `json:"members"`
-	// Load is the first Apply; LoadEffect as once.Effect, of the last frontend, Apply included.
+	// Load is the duration of the first Apply. LoadEffect is the time until Apply has returned and
+	// the last frontend responds.
 	Load       time.Duration `json:"load"`
 	LoadEffect time.Duration `json:"loadEffect"`
 	LoadCPU    time.Duration `json:"loadCPU"`
-	// Kernel is the growth of unreclaimable slab, vmalloc and per-CPU memory of the whole machine by it.
+	// Kernel is the machine-wide growth of kernel memory during the first Apply, in bytes.
 	Kernel  int64             `json:"kernel"`
 	RSS     int64             `json:"rss"`
 	Changes map[change][]once `json:"changes"`
-	// Messages and Bytes that nftables told of one change.
+	// Messages and Bytes count the nftables netlink notifications caused by one change.
 	Messages map[change]int `json:"messages,omitempty"`
 	Bytes    map[change]int `json:"bytes,omitempty"`
 }
 
-// measureChanges loads each of our data planes with Programs of each size and changes them.
+// measureChanges measures the initial load and incremental changes for each data plane and
+// configuration size.
 func (b *bench) measureChanges(ctx context.Context) error {
 	for _, plane := range []string{ours, inGo} {
 		for _, frontends := range frontendSizes {
@@ -57,17 +59,17 @@ func (b *bench) measureChanges(ctx context.Context) error {
 				c := &changeCase{Plane: plane, Frontends: frontends, Members: members,
 					Changes: map[change][]once{}, Messages: map[change]int{}, Bytes: map[change]int{}}
 				if err := b.measureCase(ctx, c); err != nil {
-					return fmt.Errorf("%s, %d frontends over %d members: %w", plane, frontends, members, err)
+					return fmt.Errorf("%s, %d frontends, %d targets: %w", plane, frontends, members, err)
 				}
 				b.changes = append(b.changes, c)
-				say("%s, %5d frontends over %2d members: load %s, %s", plane, frontends, members, c.LoadEffect.Round(time.Microsecond), c.line())
+				say("%s, %5d frontends, %2d targets: initial load %s, %s", plane, frontends, members, c.LoadEffect.Round(time.Microsecond), c.line())
 			}
 		}
 	}
 	return nil
 }
 
-// stage is a data plane on a host of its own between a client and its members.
+// testbed runs a data plane in its own network namespace, between a client and the targets.
 type stage struct {
 	*network
 	lb            *balancer
@@ -82,8 +84,8 @@ func (s *stage) close() {
 	}
 }
 
-// newStage sets up a data plane that is loaded with nothing yet. Each of servers processes a backend answers for its
-// share of that backend's members.
+// newTestbed starts a data plane without applying a configuration. servers is the number of server
+// processes per backend host, among which the host's targets are divided.
 func newStage(ctx context.Context, plane string, frontends, memberCount, servers int) (s *stage, err error) {
 	s = &stage{}
 	defer func() {
@@ -125,11 +127,11 @@ func newStage(ctx context.Context, plane string, frontends, memberCount, servers
 	return s, s.plane.call(ctx, "new", planeParams{plane, s.shape}, nil)
 }
 
-// load applies the whole Program, and returns when the last frontend answers, too.
+// load applies the initial configuration and waits until the last frontend responds.
 func (s *stage) load(ctx context.Context) (applied, watchResult, error) {
 	a, seen, err := s.watched(ctx, watchParams{To: s.shape.last(), Want: true}, "load", nothing{})
 	if err != nil {
-		return a, seen, fmt.Errorf("loading: %w", err)
+		return a, seen, fmt.Errorf("applying the initial configuration: %w", err)
 	}
 	if s.lb.Name() == ours {
 		err = s.lb.set(forgetful)
@@ -137,7 +139,8 @@ func (s *stage) load(ctx context.Context) (applied, watchResult, error) {
 	return a, seen, err
 }
 
-// watched has the data plane do something and the prober watch for its effect.
+// applyAndProbe runs an operation in the data plane process and waits until the prober observes its
+// effect.
 func (s *stage) watched(ctx context.Context, w watchParams, op string, params any) (applied, watchResult, error) {
 	var a applied
 	var seen watchResult
@@ -157,7 +160,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 		return err
 	}
 	defer s.close()
-	// What is left of the case before has been freed by then.
+	// Give the kernel time to free the memory of the previous case.
 	if err := sleep(ctx, time.Second); err != nil {
 		return err
 	}
@@ -167,7 +170,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 		return err
 	}
 	c.Load, c.LoadCPU = a.Apply, a.CPU
-	c.LoadEffect = max(c.Load, time.Duration(seen.First-a.Began)) // the last may be served before others
+	c.LoadEffect = max(c.Load, time.Duration(seen.First-a.Began)) // The last frontend may respond before Apply returns.
 	if err := sleep(ctx, 300*time.Millisecond); err != nil {
 		return err
 	}
@@ -178,7 +181,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	}
 	c.RSS = u.RSS
 
-	// Flows of the member whose state is to change, found while nothing changes.
+	// Before making changes, find client ports that hash to the target that will be drained.
 	member := s.shape.Members[c.Members/2]
 	flows := watchParams{To: s.shape.last(), Member: member}
 	find := flowsParams{From: s.lb.client, To: flows.To, Member: member, Count: 64}
@@ -187,7 +190,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	}
 	for range b.repeats {
 		for _, kind := range changeKinds {
-			// Flows are used again, which is not what is measured.
+			// The probes reuse client ports, so old conntrack entries would distort the measurement.
 			if err := s.lb.forget(); err != nil {
 				return err
 			}
@@ -203,7 +206,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	if c.Plane != ours {
 		return nil
 	}
-	// Once more with a listener, which costs time.
+	// Count netlink notifications in a separate pass, because a subscriber slows down changes.
 	m, err := s.lb.monitor()
 	if err != nil {
 		return err
@@ -220,7 +223,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	return nil
 }
 
-// watchFor is what shows that a change is in effect.
+// watchFor returns the probe parameters that detect the given kind of change.
 func (s *stage) watchFor(kind change, flows watchParams) watchParams {
 	switch kind {
 	case memberOut, memberIn:
@@ -231,7 +234,7 @@ func (s *stage) watchFor(kind change, flows watchParams) watchParams {
 	}
 }
 
-// kernelMemory is what the kernel holds for itself, in bytes.
+// kernelMemory returns the sum of unreclaimable slab, vmalloc and per-CPU memory, in bytes.
 func kernelMemory() int64 {
 	info, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
@@ -249,7 +252,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// of collects one field of all changes of some kinds.
+// durations returns one field of every sample of the given kinds.
 func (c *changeCase) of(field func(once) time.Duration, kinds ...change) []time.Duration {
 	var out []time.Duration
 	for _, k := range kinds {
@@ -267,7 +270,7 @@ func cpuOf(o once) time.Duration     { return o.CPU }
 func bothCPUOf(o once) time.Duration { return o.CPU + o.DiffCPU }
 
 func (c *changeCase) line() string {
-	line := "in effect after (median, worst)"
+	line := "time to take effect (median, maximum):"
 	for _, k := range changeKinds {
 		e := c.of(effectOf, k)
 		line += fmt.Sprintf("  %s %s, %s", k, medianOf(e).Round(10*time.Microsecond), slices.Max(e).Round(10*time.Microsecond))
@@ -277,9 +280,9 @@ func (c *changeCase) line() string {
 
 func (b *bench) changesTable(t *tabwriter.Writer) {
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.2f", milliseconds(d)) }
-	fmt.Fprintln(t, "CHANGE, ms\tFRONTENDS\tMEMBERS\tIN EFFECT\tWORST\tAPPLY\tDIFF\tAPPLY CPU\tDIFF CPU\tMESSAGES\tBYTES")
+	fmt.Fprintln(t, "CHANGE, ms\tFRONTENDS\tTARGETS\tTIME TO EFFECT\tMAX\tAPPLY\tDIFF\tAPPLY CPU\tDIFF CPU\tMESSAGES\tBYTES")
 	for _, c := range b.changes {
-		fmt.Fprintf(t, "%s: load\t%d\t%d\t%s\t\t%s\t\t%s\n", c.Plane, c.Frontends, c.Members, ms(c.LoadEffect), ms(c.Load), ms(c.LoadCPU))
+		fmt.Fprintf(t, "%s: initial load\t%d\t%d\t%s\t\t%s\t\t%s\n", c.Plane, c.Frontends, c.Members, ms(c.LoadEffect), ms(c.Load), ms(c.LoadCPU))
 	}
 	for _, k := range changeKinds {
 		for _, c := range b.changes {
@@ -295,7 +298,7 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	}
 	fmt.Fprintln(t)
 	t.Flush()
-	fmt.Fprintln(t, "MEMORY, MB\tFRONTENDS\tMEMBERS\tKERNEL\tPROCESS")
+	fmt.Fprintln(t, "MEMORY, MB\tFRONTENDS\tTARGETS\tKERNEL\tPROCESS")
 	for _, c := range b.changes {
 		fmt.Fprintf(t, "%s\t%d\t%d\t%.1f\t%.1f\n", c.Plane, c.Frontends, c.Members, float64(c.Kernel)/1e6, float64(c.RSS)/1e6)
 	}
@@ -303,7 +306,7 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	t.Flush()
 }
 
-// judgeChanges makes the verdicts of what the changes cost.
+// evaluateChanges summarizes the change measurements and compares them with their bounds.
 func (b *bench) judgeChanges() {
 	for _, plane := range []string{ours, inGo} {
 		var worst, load time.Duration
@@ -319,7 +322,7 @@ func (b *bench) judgeChanges() {
 			for _, k := range changeKinds {
 				for _, o := range c.Changes[k] {
 					if relapses += o.Relapses; relapses > 0 && first == "" {
-						first = fmt.Sprintf("first after %s, %d frontends, %d members", k, c.Frontends, c.Members)
+						first = fmt.Sprintf("first seen after %s, with %d frontends and %d targets", k, c.Frontends, c.Members)
 					}
 				}
 			}
@@ -333,15 +336,15 @@ func (b *bench) judgeChanges() {
 			continue
 		}
 		least, most := frontendSizes[0], frontendSizes[len(frontendSizes)-1]
-		b.atMost(fmt.Sprintf("%s: a change in effect at %d frontends", plane, most), "ms", milliseconds(worst), 20,
-			fmt.Sprintf("the worst of %d; median %s", len(effects), medianOf(effects).Round(10*time.Microsecond)))
-		b.atMost(fmt.Sprintf("%s: CPU of a change's Apply at %d frontends to that at %d", plane, most, least), "",
+		b.atMost(fmt.Sprintf("%s: time for a change to take effect with %d frontends", plane, most), "ms", milliseconds(worst), 20,
+			fmt.Sprintf("maximum of %d samples; median %s", len(effects), medianOf(effects).Round(10*time.Microsecond)))
+		b.atMost(fmt.Sprintf("%s: CPU time of Apply with %d frontends, relative to %d frontends", plane, most, least), "",
 			float64(medianOf(cpu[most]))/float64(medianOf(cpu[least])), 2,
-			fmt.Sprintf("medians of all kinds: %s to %s", medianOf(cpu[most]).Round(time.Microsecond), medianOf(cpu[least]).Round(time.Microsecond)))
-		b.note(fmt.Sprintf("%s: CPU of a change's Diff and Apply at %d frontends", plane, most), "ms", milliseconds(medianOf(both[most])),
-			fmt.Sprintf("%s at %d", medianOf(both[least]).Round(time.Microsecond), least))
-		b.atMost(fmt.Sprintf("%s: %d frontends loaded", plane, most), "s", load.Seconds(), 3, "until Apply has returned and the last one answers; 3 or 50 members, the worse")
-		b.atMost(plane+": connections that went the old way after one had gone the new", "", float64(relapses), 0, first)
+			fmt.Sprintf("medians over all kinds of change: %s and %s", medianOf(cpu[most]).Round(time.Microsecond), medianOf(cpu[least]).Round(time.Microsecond)))
+		b.note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, most), "ms", milliseconds(medianOf(both[most])),
+			fmt.Sprintf("%s with %d frontends", medianOf(both[least]).Round(time.Microsecond), least))
+		b.atMost(fmt.Sprintf("%s: initial load of %d frontends", plane, most), "s", load.Seconds(), 3, "until Apply returns and the last frontend responds; maximum over all target counts")
+		b.atMost(plane+": connections that used the old configuration after a change took effect", "", float64(relapses), 0, first)
 	}
 }
 

@@ -8,20 +8,20 @@ import (
 	"text/tabwriter"
 )
 
-// figure is one measured number beside its bound; no bound: for information.
+// benchResult is a measured value and its bound.
 type figure struct {
 	Name     string  `json:"name"`
 	Measured float64 `json:"measured"`
 	Unit     string  `json:"unit"`
-	// Must is "≥" or "≤", or empty.
+	// Operator is "≥" or "≤". It is empty if the result has no bound.
 	Must  string  `json:"must,omitempty"`
 	Bound float64 `json:"bound"`
-	// Because says where the bound comes from, or what the number is made of.
+	// Details explains the bound or how the value was computed.
 	Because string `json:"because,omitempty"`
 	Pass    bool   `json:"pass"`
 }
 
-// note adds a figure for information.
+// note records a result that has no bound.
 func (b *bench) note(name, unit string, measured float64, because string) {
 	b.figures = append(b.figures, figure{Name: name, Measured: measured, Unit: unit, Because: because, Pass: true})
 }
@@ -34,7 +34,7 @@ func (b *bench) atMost(name, unit string, measured, bound float64, because strin
 	b.figures = append(b.figures, figure{name, measured, unit, "≤", bound, because, measured <= bound})
 }
 
-// report prints all rounds, all changes and the figures; an error says which miss.
+// report prints all measurements. It returns an error if any result violates its bound.
 func (b *bench) report(w io.Writer, format string) error {
 	b.judgeTraffic()
 	b.judgeChanges()
@@ -53,7 +53,7 @@ func (b *bench) report(w io.Writer, format string) error {
 		err = b.tables(w)
 	}
 	if err == nil && len(missed) > 0 {
-		err = fmt.Errorf("%d figures miss their bound: %q", len(missed), missed)
+		err = fmt.Errorf("%d results violate their bounds: %q", len(missed), missed)
 	}
 	return err
 }
@@ -61,14 +61,14 @@ func (b *bench) report(w io.Writer, format string) error {
 func (b *bench) tables(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(b.traffic) > 0 {
-		fmt.Fprintf(w, "Load: each value is the median of %d turns of %s, taken in turn; ours serve %d frontends.\n\n", b.turns, b.turn, b.frontends)
+		fmt.Fprintf(w, "Traffic: each value is the median of %d interleaved samples of %s. Fairlead's data planes serve %d frontends.\n\n", b.turns, b.turn, b.frontends)
 		b.roundsTable(t)
 		b.summaryTable(t)
 	}
 	if len(b.changes) > 0 {
 		b.changesTable(t)
 	}
-	fmt.Fprintln(t, "FIGURE\tMEASURED\tBOUND\t\tBECAUSE")
+	fmt.Fprintln(t, "RESULT\tMEASURED\tBOUND\t\tDETAILS")
 	for _, f := range b.figures {
 		bound, verdict := "", ""
 		if f.Must != "" {
@@ -103,7 +103,7 @@ func (b *bench) roundsTable(t *tabwriter.Writer) {
 }
 
 func (b *bench) summaryTable(t *tabwriter.Writer) {
-	fmt.Fprintln(t, "MEASURE\tTHROUGH\tMEDIAN\tSPREAD\tTO DIRECT, PAIRED\tP50 µs\tP99 µs\tFAILED")
+	fmt.Fprintln(t, "WORKLOAD\tVIA\tMEDIAN\tRANGE\tPAIRED RATIO TO DIRECT\tP50 µs\tP99 µs\tFAILED")
 	for _, m := range measures {
 		r := b.traffic[m.name]
 		for _, c := range carriers {
@@ -122,7 +122,7 @@ func (b *bench) summaryTable(t *tabwriter.Writer) {
 	t.Flush()
 }
 
-// judgeTraffic makes the verdicts of what the rounds measured.
+// evaluateTraffic summarizes the traffic measurements and compares them with their bounds.
 func (b *bench) judgeTraffic() {
 	toHAProxy := []float64{0.6, 0.7, 0.9}
 	failed, requests := 0, ""
@@ -134,21 +134,21 @@ func (b *bench) judgeTraffic() {
 		for _, c := range carriers {
 			for _, s := range r[c] {
 				if failed += s.Failed; s.Failed > 0 && requests == "" {
-					requests = "first through " + c + ": " + s.Failure
+					requests = "first failure via " + c + ": " + s.Failure
 				}
 			}
 		}
 		n := len(r[direct])
 		x := intervalOf(ratios(r.values(ours), r.values(hands)))
-		of := fmt.Sprintf("median of %d paired ratios, %.1f %% interval %.3f to %.3f", n, 100*x.Covers, x.Low, x.High)
-		b.atLeast(m.name+": nftables to handmade", "", x.Median, 0.95, of)
-		b.atLeast(m.name+": nftables to handmade, interval reaches", "", x.High, 0.98, "")
+		of := fmt.Sprintf("median of %d paired ratios, %.1f%% confidence interval %.3f to %.3f", n, 100*x.Covers, x.Low, x.High)
+		b.atLeast(m.name+": nftables relative to handwritten rules", "", x.Median, 0.95, of)
+		b.atLeast(m.name+": nftables relative to handwritten rules, upper confidence limit", "", x.High, 0.98, "")
 		for _, c := range []string{ours, hands} {
 			x := intervalOf(ratios(r.values(c), r.values(direct)))
-			b.note(fmt.Sprintf("%s: %s to no load balancer", m.name, c), "", x.Median, fmt.Sprintf("interval %.3f to %.3f", x.Low, x.High))
+			b.note(fmt.Sprintf("%s: %s relative to a direct connection", m.name, c), "", x.Median, fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 		}
 		x = intervalOf(ratios(r.values(inGo), r.values(haproxy)))
-		b.atLeast(m.name+": builtin to HAProxy TCP", "", x.Median, toHAProxy[i], fmt.Sprintf("interval %.3f to %.3f", x.Low, x.High))
+		b.atLeast(m.name+": builtin relative to HAProxy in TCP mode", "", x.Median, toHAProxy[i], fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 	}
 	b.atMost("failed requests under load", "", float64(failed), 0, requests)
 }

@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	// flowsBatch are sent before the other one's turn. A turn is so short that what else the machine does hits few.
+	// packetsPerBatch is small so that a spike of background load affects few packets.
 	flowsBatch = 200
-	// flowsTurns bounds how many batches conntrack holds at once.
+	// batchesPerFlush limits the number of batches between two flushes of the conntrack table.
 	flowsTurns = 25
 )
 
-// measureFlows measures what one packet costs on its way through a host: the first of a flow and one of a flow that runs. Nobody
-// answers, and all happens on the sender's thread, whose own clock is read: other load hardly disturbs it.
+// measureFlows measures the CPU cost of forwarding one packet, for new and for existing flows. The
+// backends do not reply, so the kernel does all the work on the sender's thread. That thread's CPU
+// clock is barely affected by background load.
 func (b *bench) measureFlows(ctx context.Context) error {
 	net, err := newNetwork()
 	if err != nil {
@@ -66,7 +67,7 @@ func (b *bench) measureFlows(ctx context.Context) error {
 	for _, kind := range []struct {
 		name    string
 		running bool
-	}{{"a new flow", false}, {"a packet of a running flow", true}} {
+	}{{"first packet of a flow", false}, {"packet of an existing flow", true}} {
 		costs := map[string][]float64{}
 		for range b.flows {
 			p := takeTurns{Turns: flowsTurns}
@@ -90,15 +91,15 @@ func (b *bench) measureFlows(ctx context.Context) error {
 			more[i] = costs[ours][i] - costs[hands][i]
 		}
 		x := intervalOf(more)
-		b.note(kind.name+" by no load balancer", "ns", intervalOf(costs[direct]).Median, "")
-		b.note(kind.name+" by rules by hand", "ns", intervalOf(costs[hands]).Median, "")
-		b.note(kind.name+": nftables more than by hand", "ns", x.Median,
-			fmt.Sprintf("median of %d pairs of %d packets, interval %.0f to %.0f", len(more), flowsBatch, x.Low, x.High))
+		b.note(kind.name+": CPU time without a load balancer", "ns", intervalOf(costs[direct]).Median, "")
+		b.note(kind.name+": CPU time with handwritten rules", "ns", intervalOf(costs[hands]).Median, "")
+		b.note(kind.name+": extra CPU time of nftables over handwritten rules", "ns", x.Median,
+			fmt.Sprintf("median of %d paired batches of %d packets, confidence interval %.0f to %.0f", len(more), flowsBatch, x.Low, x.High))
 	}
 	return nil
 }
 
-// sinkRules have a backend forget what reaches it.
+// sinkRules makes a backend drop all incoming packets.
 const sinkRules = `table ip sink {
 	chain prerouting {
 		type filter hook prerouting priority raw; policy drop
@@ -106,7 +107,8 @@ const sinkRules = `table ip sink {
 }
 `
 
-// sendParams are packets to be sent: the first ones of flows, or ones of a flow that runs.
+// sendParams describes a batch of packets. If ExistingFlow is true, they all belong to one existing
+// flow. Otherwise each packet starts a new flow.
 type sendParams struct {
 	From    netip.Addr
 	To      netip.AddrPort
@@ -119,20 +121,21 @@ type takeTurns struct {
 	Turns int
 }
 
-// senderOps are those of a client that opens flows and waits for nothing.
+// senderOps returns the operations of a client that sends raw SYN packets and expects no reply.
 func senderOps() ops {
-	debug.SetGCPercent(-1) // between turns only
+	debug.SetGCPercent(-1) // Collect garbage only between measurements.
 	s := &sender{}
 	return ops{"turns": op(s.turns)}
 }
 
 type sender struct {
 	fd int
-	// made counts the flows, so that each is a new one.
+	// flowCount is used to give each flow a different source address and port.
 	made uint32
 }
 
-// turns sends batches of each kind in turn, forth and back, and returns what a packet cost in each, in nanoseconds.
+// interleave sends the given batches repeatedly, reversing their order on every pass. It returns
+// the CPU time per packet in nanoseconds, indexed by batch and then by pass.
 func (s *sender) turns(p takeTurns) ([][]float64, error) {
 	runtime.GC()
 	runtime.LockOSThread()
@@ -163,7 +166,7 @@ func (s *sender) turns(p takeTurns) ([][]float64, error) {
 	return costs, nil
 }
 
-// batch sends one batch and returns what that took of this thread's time.
+// sendBatch sends one batch and returns the CPU time that the calling thread used.
 func (s *sender) batch(p sendParams) (time.Duration, error) {
 	packets := make([][]byte, p.Batch)
 	for i := range packets {
@@ -173,7 +176,7 @@ func (s *sender) batch(p sendParams) (time.Duration, error) {
 		packets[i] = syn(p.From, p.To, s.made)
 	}
 	to := &unix.SockaddrInet4{Addr: p.To.Addr().As4()}
-	if p.Running { // The flow's first packet.
+	if p.Running { // Create the flow before the measurement starts.
 		if err := unix.Sendto(s.fd, packets[0], 0, to); err != nil {
 			return 0, os.NewSyscallError("sending", err)
 		}
@@ -187,7 +190,8 @@ func (s *sender) batch(p sendParams) (time.Duration, error) {
 	return spent(unix.CLOCK_THREAD_CPUTIME_ID) - began, nil
 }
 
-// syn is the first packet of flow n: of a client beside from, from a port of its own.
+// syn returns the SYN packet of flow n. Its source port and the offset of its source address are
+// derived from n.
 func syn(from netip.Addr, to netip.AddrPort, n uint32) []byte {
 	const ports, clients = 50000, 200
 	source, dest := from.As4(), to.Addr().As4()

@@ -12,34 +12,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loadParams is one slice of load.
+// loadParams configures one run of the load generator.
 type loadParams struct {
-	// Targets are used in turn; one, or both backends where nothing balances.
+	// Targets are used round-robin. They are the load balancer's address, or both backends for direct
+	// connections.
 	Targets []netip.AddrPort
 	Path    string
 	// Reconnect opens a connection for each request.
 	Reconnect bool
-	// Connections at a time, on each of the threads.
+	// Connections is the number of concurrent connections per thread.
 	Connections int
 	Duration    time.Duration
-	// CPUs to run a thread on each.
+	// CPUs lists the CPUs to use, with one thread pinned to each.
 	CPUs []int
 }
 
-// loadResult is what came of it.
+// loadResult is the result of one run of the load generator.
 type loadResult struct {
 	Requests, Bytes int
 	Seconds         float64
 	P50, P99        time.Duration
 	Failed          int
-	// Failure is the first.
+	// Failure is the error of the first failed request.
 	Failure string
 }
 
-// generatorOps are the client's: a thread a processor, with an epoll loop each. wrk does the same, but only
-// for whole seconds, against one address, and without the handshake in its latency.
+// generatorOps returns the operations of the HTTP load generator, which runs one epoll loop per
+// CPU. Unlike wrk, it supports sub-second runs and multiple addresses, and includes the TCP
+// handshake in the latency.
 func generatorOps() ops {
-	debug.SetGCPercent(-1) // between slices only
+	debug.SetGCPercent(-1) // Collect garbage only between measurements.
 	return ops{"load": op(func(p loadParams) (loadResult, error) {
 		runtime.GC()
 		loops := make([]*loop, len(p.CPUs))
@@ -50,7 +52,7 @@ func generatorOps() ops {
 			go func() { errs <- loops[i].run(p.CPUs[i], start, errs) }()
 		}
 		for range loops {
-			if err := <-errs; err != nil { // warm
+			if err := <-errs; err != nil { // Wait for the warm-up to finish.
 				return loadResult{}, err
 			}
 		}
@@ -67,7 +69,7 @@ func generatorOps() ops {
 	})}
 }
 
-// loop is one thread's share of a slice.
+// loop holds the state of one load generator thread.
 type loop struct {
 	loadParams
 	turn    int
@@ -75,29 +77,30 @@ type loop struct {
 	conns   []*load
 	request []byte
 	buf     [256 << 10]byte
-	// until is when to stop counting; zero while warming up.
+	// from and until delimit the measurement. They are zero during the warm-up.
 	from, until time.Time
 
 	requests, bytes, failed int
 	failure                 string
-	// latency counts requests by microsecond, the last one for all that took longer.
+	// latency is a histogram with one bucket per microsecond. The last bucket also counts all slower
+	// requests.
 	latency [200_001]uint32
 }
 
-// load is one connection.
+// clientConn is one connection of the load generator.
 type load struct {
-	// index in loop.conns; epoll hands it back.
+	// index is the position in loop.conns. It identifies the connection in epoll events.
 	index  int32
 	fd     int
 	began  time.Time
 	sent   bool
 	got    int
-	expect int // 0: not known yet
+	expect int // response length, or 0 if not yet known
 	warm   bool
 }
 
 func (l *loop) run(cpu int, start <-chan time.Time, warm chan<- error) error {
-	runtime.LockOSThread() // for good: the thread is pinned
+	runtime.LockOSThread() // Never unlocked, so that the runtime does not reuse the pinned thread.
 	pin(cpu)
 	l.request = fmt.Appendf(nil, "GET %s HTTP/1.1\r\nHost: bench\r\n\r\n", l.Path)
 	var err error
@@ -113,7 +116,7 @@ func (l *loop) run(cpu int, start <-chan time.Time, warm chan<- error) error {
 			return err
 		}
 	}
-	// Each connection has had an answer before the clock starts.
+	// Warm up until every connection has received a response.
 	if err := l.turnUntil(func(time.Time) bool {
 		return !slices.ContainsFunc(l.conns, func(c *load) bool { return !c.warm })
 	}); err != nil {
@@ -126,7 +129,7 @@ func (l *loop) run(cpu int, start <-chan time.Time, warm chan<- error) error {
 	return l.turnUntil(func(now time.Time) bool { return now.After(l.until) })
 }
 
-// patience is how long a connection may make no progress at all before the slice is given up.
+// progressTimeout is how long a measurement may make no progress before it fails.
 const patience = 10 * time.Second
 
 func (l *loop) turnUntil(over func(time.Time) bool) error {
@@ -142,7 +145,7 @@ func (l *loop) turnUntil(over func(time.Time) bool) error {
 		if n > 0 {
 			last = now
 		} else if now.Sub(last) > patience {
-			return fmt.Errorf("nothing has come from %v for %s; last failure: %q", l.Targets, patience, l.failure)
+			return fmt.Errorf("no response from %v for %s; first failure: %q", l.Targets, patience, l.failure)
 		}
 		for _, e := range events[:n] {
 			if err := l.advance(l.conns[e.Pad], e); err != nil {
@@ -167,10 +170,11 @@ func (l *loop) open(c *load) error {
 	return unix.EpollCtl(l.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: edge, Fd: int32(fd), Pad: c.index})
 }
 
-// advance does what can be done on a connection. Its error is one of this program, not of the connection.
+// advance reads and writes on a connection until it would block. Connection errors are counted as
+// failed requests. It returns an error only if it cannot open a new connection.
 func (l *loop) advance(c *load, e unix.EpollEvent) error {
 	if int32(c.fd) != e.Fd {
-		return nil // closed meanwhile
+		return nil // The event is for a socket that has since been closed.
 	}
 	if !c.sent {
 		if e.Events&unix.EPOLLOUT == 0 && e.Events&(unix.EPOLLERR|unix.EPOLLHUP) == 0 {
@@ -188,11 +192,11 @@ func (l *loop) advance(c *load, e unix.EpollEvent) error {
 		case err != nil:
 			return l.fail(c, err)
 		case n == 0:
-			return l.fail(c, fmt.Errorf("closed after %d bytes of an answer", c.got))
+			return l.fail(c, fmt.Errorf("connection closed after %d bytes of the response", c.got))
 		}
 		if c.expect == 0 {
 			if c.expect = expected(l.buf[:n]); c.expect == 0 {
-				return l.fail(c, fmt.Errorf("not an answer: %.40q", l.buf[:n]))
+				return l.fail(c, fmt.Errorf("unexpected response: %.40q", l.buf[:n]))
 			}
 		}
 		c.got += n
@@ -225,7 +229,8 @@ func (l *loop) send(c *load) error {
 	return err
 }
 
-// expected is how long an answer will be; 0: it is none.
+// responseLength returns the length of the response that starts with head, or 0 if head matches no
+// known response.
 func expected(head []byte) int {
 	for _, r := range [][]byte{smallResponse, closeResponse} {
 		if bytes.HasPrefix(r, head[:min(len(head), len(r))]) {
@@ -247,7 +252,7 @@ func (l *loop) fail(c *load, err error) error {
 	return l.open(c)
 }
 
-// closeAll resets what is open, so that nothing of this slice is left in the next.
+// closeAll resets all connections so that they do not affect the next run.
 func (l *loop) closeAll() {
 	for _, c := range l.conns {
 		unix.SetsockoptLinger(c.fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})

@@ -14,18 +14,19 @@ import (
 	"syscall"
 )
 
-// helper is this program again, in a host of its own, doing one thing. It is asked over a pipe,
-// one JSON value a question and an answer, and ends with the pipe.
+// helper is a child process that runs this program in one role, such as server or load generator,
+// in a network namespace. It reads JSON requests from stdin, writes JSON responses to stdout, and
+// exits when stdin is closed.
 type helper struct {
 	name    string
 	cmd     *exec.Cmd
 	in      io.WriteCloser
-	mu      sync.Mutex // held from question to answer
+	mu      sync.Mutex // serializes calls
 	ask     *json.Encoder
 	answers *json.Decoder
 }
 
-// start begins a helper's role on a host.
+// start starts a helper with the given role on the host.
 func (h *host) start(role string) (*helper, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -48,8 +49,8 @@ func (h *host) start(role string) (*helper, error) {
 	return p, nil
 }
 
-// spawn starts a program on the host. It dies with this program at the latest, and gets
-// no signal from the terminal: this program ends it.
+// spawn starts a command on the host. The command gets its own process group, so that terminal
+// signals do not reach it, and is killed when this process exits.
 func (h *host) spawn(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := h.Start(cmd); err != nil {
@@ -58,7 +59,8 @@ func (h *host) spawn(cmd *exec.Cmd) error {
 	return nil
 }
 
-// call asks and waits for the answer. When ctx ends the helper is killed.
+// call sends a request to the helper and waits for the response. It kills the helper if ctx is done
+// first.
 func (p *helper) call(ctx context.Context, op string, params, result any) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,14 +73,14 @@ func (p *helper) call(ctx context.Context, op string, params, result any) error 
 		return err
 	}
 	if err := p.ask.Encode(question{op, raw}); err != nil {
-		return fmt.Errorf("asking %s: %w", p.name, cmp.Or(context.Cause(ctx), err))
+		return fmt.Errorf("sending a request to %s: %w", p.name, cmp.Or(context.Cause(ctx), err))
 	}
 	var a answer
 	if err := p.answers.Decode(&a); err != nil {
-		return fmt.Errorf("%s of %s: no answer: %w", op, p.name, cmp.Or(context.Cause(ctx), err))
+		return fmt.Errorf("operation %s of %s: reading the response: %w", op, p.name, cmp.Or(context.Cause(ctx), err))
 	}
 	if a.Error != "" {
-		return fmt.Errorf("%s of %s: %s", op, p.name, a.Error)
+		return fmt.Errorf("operation %s of %s: %s", op, p.name, a.Error)
 	}
 	if result == nil {
 		return nil
@@ -86,7 +88,7 @@ func (p *helper) call(ctx context.Context, op string, params, result any) error 
 	return json.Unmarshal(a.Result, result)
 }
 
-// stop ends the helper. What it did is undone with its host.
+// stop kills the helper. Its network configuration remains until the namespace is removed.
 func (p *helper) stop() {
 	p.in.Close()
 	p.cmd.Process.Kill()
@@ -105,10 +107,10 @@ type answer struct {
 	Result json.RawMessage `json:"result,omitempty"`
 }
 
-// ops are what a role can be asked, by name.
+// ops maps the operation names of a role to their handlers.
 type ops map[string]func(json.RawMessage) (any, error)
 
-// op makes a function of its parameters one of a role's.
+// op adapts a typed function to a handler that takes JSON parameters.
 func op[P, R any](f func(P) (R, error)) func(json.RawMessage) (any, error) {
 	return func(raw json.RawMessage) (any, error) {
 		var p P
@@ -119,15 +121,15 @@ func op[P, R any](f func(P) (R, error)) func(json.RawMessage) (any, error) {
 	}
 }
 
-// nothing is no parameter, or no result.
+// empty is the parameter or result type of an operation that has none.
 type nothing struct{}
 
-// play answers for a role until the pipe ends.
+// runHelper handles requests for the given role until stdin is closed.
 func play(role string) error {
 	known := map[string]func() ops{"server": serverOps, "generator": generatorOps, "probe": probeOps, "plane": planeOps, "holder": holderOps, "sender": senderOps}
 	make, ok := known[role]
 	if !ok {
-		return fmt.Errorf("no such role: %s", role)
+		return fmt.Errorf("unknown role: %s", role)
 	}
 	answers := make()
 	in, out := json.NewDecoder(bufio.NewReader(os.Stdin)), json.NewEncoder(os.Stdout)
@@ -141,7 +143,7 @@ func play(role string) error {
 		var a answer
 		f, ok := answers[q.Op]
 		if !ok {
-			return fmt.Errorf("%s can't %s", role, q.Op)
+			return fmt.Errorf("role %s does not support operation %s", role, q.Op)
 		}
 		if r, err := f(q.Params); err != nil {
 			a.Error = err.Error()

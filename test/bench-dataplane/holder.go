@@ -8,7 +8,7 @@ import (
 )
 
 type holdParams struct {
-	From  netip.AddrPort // the first of Count ports
+	From  netip.AddrPort // the first of Count consecutive source ports
 	To    netip.AddrPort
 	Count int
 }
@@ -18,11 +18,11 @@ type dropParams struct {
 	Count  int
 }
 
-// holderOps are those of a client that holds many connections open. One process may not have enough files.
+// holderOps returns the operations of a client that keeps many connections open.
 func holderOps() ops {
 	held := map[netip.Addr][]int{}
 	return ops{
-		// hold opens connections, and says how many each member has.
+		// hold opens connections and returns the number of open connections per target.
 		"hold": op(func(p holdParams) (map[netip.Addr]int, error) {
 			for i := range p.Count {
 				fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
@@ -41,12 +41,12 @@ func holderOps() ops {
 			}
 			return counts, nil
 		}),
-		// drop ends some of a member's connections.
+		// drop closes up to Count connections to a target and returns how many it closed.
 		"drop": op(func(p dropParams) (int, error) {
 			fds := held[p.Member]
 			n := min(p.Count, len(fds))
 			for _, fd := range fds[:n] {
-				unix.Close(fd) // with a reset, see meet
+				unix.Close(fd) // This sends a reset, because connectAndIdentify sets SO_LINGER to 0.
 			}
 			held[p.Member] = fds[n:]
 			return n, nil

@@ -1,12 +1,12 @@
-// Command bench-dataplane measures the data planes on this machine: a client,
-// load balancers and two backends are network namespaces that it makes itself,
-// with wires between them. It needs root, nft and haproxy. All of it runs on two
-// processors, however many there are, and what is compared is interleaved.
+// Command bench-dataplane measures Fairlead's data planes on the local machine. It creates network
+// namespaces for a client, the load balancers and two backends, and requires root, nft and haproxy.
+// Everything runs on two CPUs, and measurements that are compared are interleaved.
 //
-//	flows without answers, in batches taken in turn                         ─▶ ns a packet ───┐
-//	rounds of load: direct, HAProxy, builtin, nftables, by hand, and back   ─▶ paired ratios ─┤
-//	one change at 10, 1,000, 10,000 frontends, watched by connections alone ─▶ time to effect ├▶ figures, each with its bound
-//	50,000 connections held open while a member drains                      ─▶ cost of counting ─┘
+// The benchmark has four parts:
+//   - flows: the CPU time needed to forward one packet.
+//   - traffic: HTTP performance, compared with HAProxy and handwritten nftables rules.
+//   - changes: the time for a change to take effect with 10, 1,000 and 10,000 frontends.
+//   - open: the cost of counting 50,000 open connections while a target drains.
 package main
 
 import (
@@ -38,7 +38,7 @@ type options struct {
 	flows     int
 }
 
-// bench is one run.
+// bench holds the state of one benchmark run.
 type bench struct {
 	options
 	cpus    []int
@@ -57,18 +57,18 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var o options
-	flag.StringVar(&o.output, "o", "table", "output: table or json, with durations in nanoseconds, memory in bytes, latencies in microseconds")
-	flag.BoolVar(&o.quick, "quick", false, "a short look: few rounds, few changes; flags that are set stay")
-	flag.StringVar(&o.profile, "profile", "", "directory for CPU profiles of our data planes under load")
-	flag.StringVar(&o.only, "only", "flows,traffic,changes,open", "which parts to run")
-	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("how often %d batches of flows are sent each way", flowsTurns))
-	flag.IntVar(&o.rounds, "rounds", 21, "rounds of load; fixed before the first")
-	flag.IntVar(&o.turns, "turns", 8, "turns of load of each kind in a round; what is compared takes turns")
-	flag.DurationVar(&o.turn, "turn", 250*time.Millisecond, "how long a turn lasts")
-	flag.IntVar(&o.frontends, "frontends", 1000, "frontends that our data planes serve while one of them has load")
-	flag.IntVar(&o.repeats, "repeats", 20, "how often each change is made")
-	flag.IntVar(&o.hold, "hold", 50000, "connections held open")
-	flag.DurationVar(&o.period, "period", 30*time.Second, "how long the cost of counting them is watched")
+	flag.StringVar(&o.output, "o", "table", "output format: table or json (JSON has durations in nanoseconds, memory in bytes and latencies in microseconds)")
+	flag.BoolVar(&o.quick, "quick", false, "run a shorter benchmark with fewer samples; explicitly set flags take precedence")
+	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
+	flag.StringVar(&o.only, "only", "flows,traffic,changes,open", "comma-separated parts of the benchmark to run")
+	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets through each load balancer", flowsTurns))
+	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
+	flag.IntVar(&o.turns, "turns", 8, "number of traffic samples per load balancer and workload in each round")
+	flag.DurationVar(&o.turn, "turn", 250*time.Millisecond, "duration of each traffic sample")
+	flag.IntVar(&o.frontends, "frontends", 1000, "number of frontends configured in Fairlead's data planes; only one receives traffic")
+	flag.IntVar(&o.repeats, "repeats", 20, "number of times to measure each configuration change")
+	flag.IntVar(&o.hold, "hold", 50000, "number of connections to keep open while a target drains")
+	flag.DurationVar(&o.period, "period", 30*time.Second, "how long to measure the CPU cost of counting open connections")
 	flag.Parse()
 	if o.quick {
 		o.shorten()
@@ -78,7 +78,7 @@ func main() {
 	}
 }
 
-// shorten takes a short look, but for what the user asked for.
+// shorten applies the -quick defaults to the flags that the user did not set.
 func (o *options) shorten() {
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
@@ -102,11 +102,11 @@ func run(ctx context.Context, o options) (err error) {
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
 		if !slices.Contains([]string{"flows", "traffic", "changes", "open"}, part) {
-			return fmt.Errorf("-only %q: must be of flows, traffic, changes, open", part)
+			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open", part)
 		}
 	}
 	if o.rounds < 1 || o.repeats < 1 || o.turns < 1 || o.turn <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
-		return fmt.Errorf("-rounds, -turns, -turn, -repeats, -period, -flows and -frontends must be above 0")
+		return fmt.Errorf("-rounds, -turns, -turn, -repeats, -period, -flows and -frontends must be positive")
 	}
 	b := &bench{options: o, traffic: map[string]rounds{}}
 	if b.cpus, err = twoProcessors(); err != nil {
@@ -117,10 +117,10 @@ func run(ctx context.Context, o options) (err error) {
 		name, doing string
 		do          func(context.Context) error
 	}{
-		{"flows", "packets of flows, each by the sender's clock", b.measureFlows},
-		{"traffic", fmt.Sprintf("%d rounds of load, %d turns of %s of each kind", o.rounds, o.turns, o.turn), b.measureTraffic},
-		{"changes", fmt.Sprintf("changes, %d times each", o.repeats), b.measureChanges},
-		{"open", fmt.Sprintf("%d connections held open", o.hold), b.measureOpen},
+		{"flows", "measuring the CPU time per packet", b.measureFlows},
+		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", o.rounds, o.turns, o.turn), b.measureTraffic},
+		{"changes", fmt.Sprintf("measuring each configuration change %d times", o.repeats), b.measureChanges},
+		{"open", fmt.Sprintf("measuring a drain with %d open connections", o.hold), b.measureOpen},
 	} {
 		if !slices.Contains(only, part.name) {
 			continue
@@ -134,7 +134,8 @@ func run(ctx context.Context, o options) (err error) {
 	return b.report(os.Stdout, o.output)
 }
 
-// twoProcessors keeps this program, and so all that it starts, on the first two processors it may use.
+// pinToTwoCPUs restricts this process and its future children to the first two CPUs in its affinity
+// mask, and returns those CPUs.
 func twoProcessors() ([]int, error) {
 	var allowed, two unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
@@ -147,7 +148,7 @@ func twoProcessors() ([]int, error) {
 			cpus = append(cpus, cpu)
 		}
 	}
-	// Threads to come inherit it from those there are.
+	// Affinity is per thread. Set it on all existing threads, from which new threads inherit it.
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return nil, err
@@ -164,7 +165,7 @@ func twoProcessors() ([]int, error) {
 	return cpus, nil
 }
 
-// say reports progress, apart from the result.
+// logf prints progress to standard error. Results go to standard output.
 func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 func fatal(err error) {

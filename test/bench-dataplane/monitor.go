@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// monitor counts what the kernel says of changes to a host's nftables rules: it repeats each object
-// of a transaction, in a message like the one it was sent.
+// monitor counts the netlink notifications for changes to a host's nftables rules. The kernel sends
+// one for each object in a transaction, so they approximate the size of the transaction.
 type monitor struct{ conn *netlink.Conn }
 
 func (h *host) monitor() (*monitor, error) {
@@ -22,16 +22,16 @@ func (h *host) monitor() (*monitor, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("listening to nftables on %s: %w", h.Name(), err)
+		return nil, fmt.Errorf("subscribing to nftables notifications on %s: %w", h.Name(), err)
 	}
 	if err := errors.Join(m.conn.JoinGroup(unix.NFNLGRP_NFTABLES), m.conn.SetReadBuffer(8<<20)); err != nil {
 		m.conn.Close()
-		return nil, fmt.Errorf("listening to nftables on %s: %w", h.Name(), err)
+		return nil, fmt.Errorf("subscribing to nftables notifications on %s: %w", h.Name(), err)
 	}
 	return m, nil
 }
 
-// count returns what has been said until nothing comes for a while.
+// count returns the number and total size of notifications, reading until none arrives for 200ms.
 func (m *monitor) count(ctx context.Context) (messages, bytes int, err error) {
 	for ctx.Err() == nil {
 		if err := m.conn.SetReadDeadline(time.Now().Add(200 * time.Millisecond)); err != nil {
@@ -41,7 +41,7 @@ func (m *monitor) count(ctx context.Context) (messages, bytes int, err error) {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return messages, bytes, nil
 		} else if err != nil {
-			return 0, 0, fmt.Errorf("listening to nftables: %w", err)
+			return 0, 0, fmt.Errorf("receiving nftables notifications: %w", err)
 		}
 		messages += len(got)
 		for _, g := range got {

@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	// httpPort is where members answer load.
+	// httpPort is the port on which targets serve the load generator's requests.
 	httpPort = 8080
-	// whoPort, and the port after it, are where a member says its own address.
+	// On identityPort and identityPort+1, a target responds with its own IP address.
 	whoPort = 9000
-	// servicePort is where a load balancer serves the measured frontend.
+	// servicePort is the port of the measured frontend.
 	servicePort = 80
 )
 
-// host is a network namespace. It has no name and is gone when its last process and this program are, however they end.
+// host is an anonymous network namespace. The kernel removes it once this program and all processes
+// in it have exited, even after a crash.
 type host struct {
 	*netns.Namespace
 	network *netns.Network
 }
 
-// quiet keeps closed connections from being remembered, which would bound new
-// connections by the number of ports, not by what carries them.
+// hostSysctls are set on every host. They disable TIME_WAIT, which would otherwise make the number
+// of ephemeral ports limit the connection rate.
 var quiet = map[string]string{
 	"ipv4/tcp_max_tw_buckets":          "0",
 	"ipv4/ip_local_port_range":         "1024 65535",
@@ -38,13 +39,13 @@ var quiet = map[string]string{
 	"ipv6/conf/all/disable_ipv6":       "1",
 }
 
-// forgetful has conntrack forget what is closed soon; else its table would fill up.
+// conntrackSysctls expire closed connections quickly so that the conntrack table does not fill up.
 var forgetful = map[string]string{
 	"netfilter/nf_conntrack_tcp_timeout_time_wait": "3",
 	"netfilter/nf_conntrack_tcp_timeout_close":     "3",
 }
 
-// set makes kernel settings, by their paths below /proc/sys/net.
+// setSysctls sets sysctls, given by their paths relative to /proc/sys/net.
 func (h *host) set(settings map[string]string) error {
 	for path, value := range settings {
 		h.Set(path, value)
@@ -52,7 +53,6 @@ func (h *host) set(settings map[string]string) error {
 	return h.network.Err()
 }
 
-// forget empties conntrack's memory.
 func (h *host) forget() error {
 	err := h.Do(func() error {
 		c, err := conntrack.Dial(nil)
@@ -63,13 +63,13 @@ func (h *host) forget() error {
 		return c.Flush()
 	})
 	if err != nil {
-		return fmt.Errorf("emptying conntrack on %s: %w", h.Name(), err)
+		return fmt.Errorf("flushing the conntrack table on %s: %w", h.Name(), err)
 	}
 	return nil
 }
 
-// network is a client and two backends, and any number of load balancers, each with
-// wires of its own between them. Which one carries a connection follows from where it goes to:
+// network consists of a client, two backends and any number of load balancers, each connected by
+// its own veth pairs. The destination address of a connection selects the load balancer:
 //
 //	            ┌──────────────┐
 //	         ┌──┤ direct       ├──┐   ┌───────────┐
@@ -105,12 +105,12 @@ func (n *network) host(name string) *host {
 	return h
 }
 
-// memberPrefix holds the members of a backend.
+// targetPrefix returns the prefix that contains a backend's target addresses.
 func memberPrefix(backend int) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 3, byte(backend + 1), 0}), 24)
 }
 
-// members are n addresses, spread over the backends.
+// targetAddresses returns n addresses that alternate between the two backends.
 func members(n int) []netip.Addr {
 	out := make([]netip.Addr, n)
 	for i := range out {
@@ -119,16 +119,17 @@ func members(n int) []netip.Addr {
 	return out
 }
 
-// balancer is a host between client and backends.
+// balancer is a load balancer host between the client and the backends.
 type balancer struct {
 	*host
 	// client is the client's address, as seen by this host.
 	client netip.Addr
-	// service is the address of the measured frontend; more follow it.
+	// service is the address of the measured frontend. Further frontends use this and the following
+	// addresses.
 	service netip.Addr
 }
 
-// balancer makes one more. The host has its services' addresses itself.
+// addBalancer adds a load balancer host. Its frontend addresses are local to that host.
 func (n *network) balancer(name string) (*balancer, error) {
 	n.made++
 	k := byte(n.made)
@@ -151,17 +152,17 @@ func (n *network) balancer(name string) (*balancer, error) {
 	return b, n.Err()
 }
 
-// gateway is the host's own address on the client's wire.
+// gateway returns the host's address on the link to the client.
 func (b *balancer) gateway() netip.Addr { return b.client.Prev() }
 
-// wire joins two hosts; both ends have one name.
+// link connects two hosts with a veth pair whose ends have the same name.
 func (n *network) wire(a, b *host, name string, atA, atB netip.Prefix) {
 	a.Link(name, b.Namespace, name)
 	a.Address(name, atA.String())
 	b.Address(name, atB.String())
 }
 
-// straight has the client reach the backends themselves through this host.
+// routeDirect routes the client's traffic for target addresses through b, without load balancing.
 func (n *network) straight(b *balancer) error {
 	for i := range n.backends {
 		n.client.Route(memberPrefix(i).String(), b.gateway().String())

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// holders share the connections, servers a backend their other ends: one process has too few files.
+	// Both ends of the connections are spread over several processes to stay below the limit on open
+	// files.
 	holders         = 4
 	serversABackend = 2
 	firstHeldPort   = 10000
 )
 
-// measureOpen holds real connections through our nftables, lets one of four members drain, and
-// watches what it costs to know how many it still has.
+// measureOpen keeps connections open through the nftables data plane, drains one of four targets,
+// and measures the cost of counting that target's remaining connections.
 func (b *bench) measureOpen(ctx context.Context) error {
 	s, err := newStage(ctx, ours, 1000, 2*serversABackend, serversABackend)
 	if err != nil {
@@ -61,7 +62,7 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("%s: %d connections open, none draining", ours, total), "% of a core", idle, fmt.Sprintf("over %s", b.period/3))
+	b.note(fmt.Sprintf("%s: CPU usage with %d open connections and no draining target", ours, total), "% of a core", idle, fmt.Sprintf("over %s", b.period/3))
 	member := s.shape.Members[1]
 	if err := s.plane.call(ctx, "change", changeParams{memberOut, member}, nil); err != nil {
 		return err
@@ -70,13 +71,13 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("%s: a draining member's %d connections counted after", ours, open[member]), "s", took.Seconds(), "exactly as many as the clients hold")
+	b.note(fmt.Sprintf("%s: time to count the %d connections of a draining target", ours, open[member]), "s", took.Seconds(), "until the count equals that of the clients")
 	counting, err := b.share(ctx, s.plane, b.period)
 	if err != nil {
 		return err
 	}
-	b.atMost(fmt.Sprintf("%s: %d open connections counted", ours, total), "% of a core", counting, 5,
-		fmt.Sprintf("user and kernel time of the process over %s, one of %d members draining; real connections", b.period, len(s.shape.Members)))
+	b.atMost(fmt.Sprintf("%s: CPU usage while counting %d open connections", ours, total), "% of a core", counting, 5,
+		fmt.Sprintf("user and system time of the process over %s, with one of %d targets draining", b.period, len(s.shape.Members)))
 
 	var dropped int
 	if err := hold[0].call(ctx, "drop", dropParams{member, 1000}, &dropped); err != nil {
@@ -85,11 +86,11 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	if took, err = s.counts(ctx, member, open[member]-int64(dropped)); err != nil {
 		return err
 	}
-	b.note(fmt.Sprintf("%s: the end of %d connections noticed after", ours, dropped), "s", took.Seconds(), "")
+	b.note(fmt.Sprintf("%s: time to detect that %d connections were closed", ours, dropped), "s", took.Seconds(), "")
 	return nil
 }
 
-// share is what a process uses of a processor over some time, in percent.
+// sampleCPUPercent returns a helper's CPU usage over the duration d, as a percentage of one core.
 func (b *bench) share(ctx context.Context, p *helper, d time.Duration) (float64, error) {
 	var before, after usage
 	if err := p.call(ctx, "usage", false, &before); err != nil {
@@ -104,7 +105,8 @@ func (b *bench) share(ctx context.Context, p *helper, d time.Duration) (float64,
 	return 100 * float64(after.CPU-before.CPU) / float64(after.At-before.At), nil
 }
 
-// counts waits until the data plane counts so many open connections of a draining member.
+// waitForConnectionCount waits until the data plane reports want open connections for a draining
+// target, and returns the elapsed time.
 func (s *stage) counts(ctx context.Context, member netip.Addr, want int64) (time.Duration, error) {
 	began := time.Now()
 	for {
@@ -115,7 +117,7 @@ func (s *stage) counts(ctx context.Context, member netip.Addr, want int64) (time
 		if took := time.Since(began); u.Draining[member] == want {
 			return took, nil
 		} else if took > time.Minute {
-			return 0, fmt.Errorf("%d connections of a draining member are counted after %s, want %d", u.Draining[member], took.Round(time.Second), want)
+			return 0, fmt.Errorf("the draining target has %d connections after %s, want %d", u.Draining[member], took.Round(time.Second), want)
 		}
 		if err := sleep(ctx, 50*time.Millisecond); err != nil {
 			return 0, err

@@ -23,14 +23,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Our data planes, as they are called.
+// Names of Fairlead's data planes and of the baseline with handwritten nftables rules.
 const (
 	ours  = nftables.Name
 	inGo  = builtin.Name
-	hands = "handmade"
+	hands = "handwritten"
 )
 
-// newDataplane makes one of ours as internal/app does.
+// newDataplane creates the named data plane in the same way as the proxy.
 func newDataplane(name string) (dataplane.Dataplane, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	metrics := prometheus.NewRegistry()
@@ -40,7 +40,7 @@ func newDataplane(name string) (dataplane.Dataplane, error) {
 	case inGo:
 		return builtin.New(builtin.Options{Logger: log, Registerer: metrics}), nil
 	}
-	return nil, fmt.Errorf("no such data plane: %s", name)
+	return nil, fmt.Errorf("unknown data plane: %s", name)
 }
 
 type planeParams struct {
@@ -50,25 +50,25 @@ type planeParams struct {
 
 type changeParams struct {
 	Kind change
-	// Member that drains, or drains no more.
+	// Target is the target that starts or stops draining.
 	Member netip.Addr
 }
 
-// change is one thing that happens to a Program.
+// change is a kind of configuration change.
 type change string
 
 const (
-	memberOut     change = "member out"
-	memberIn      change = "member in"
+	memberOut     change = "target drained"
+	memberIn      change = "target restored"
 	frontendAdded change = "frontend added"
-	frontendGone  change = "frontend gone"
+	frontendGone  change = "frontend removed"
 )
 
-// applied says what an Apply took. Began is before lb.Diff.
+// applyResult holds the cost and outcome of one Apply. Start is the monotonic time before lb.Diff.
 type applied struct {
 	Began int64
-	// Diff and Apply on the clock; CPU of the thread in Apply, DiffCPU in lb.Diff. What the process does beside, as collecting
-	// the garbage of the Programs that the benchmark makes, is not in it.
+	// Diff and Apply are wall-clock durations. CPU and DiffCPU are the calling thread's CPU time in
+	// Apply and lb.Diff, which excludes background work such as garbage collection.
 	Diff, Apply  time.Duration
 	CPU, DiffCPU time.Duration
 	How          dataplane.Result
@@ -76,7 +76,8 @@ type applied struct {
 	Refused      []lb.Problem
 }
 
-// usage is what the process has used so far, and what it has.
+// usage is a sample of the data plane's resource usage and its open connections per draining
+// target.
 type usage struct {
 	CPU      time.Duration
 	At       int64
@@ -84,7 +85,7 @@ type usage struct {
 	Draining map[netip.Addr]int64
 }
 
-// planeOps are those of a data plane in a process of its own, as a proxy has it.
+// planeOps returns the operations of a helper that runs a data plane.
 func planeOps() ops {
 	p := &plane{}
 	return ops{
@@ -107,7 +108,7 @@ type plane struct {
 	dataplane.Dataplane
 	shape shape
 	base  *lb.Program // without the extra frontend
-	next  *lb.Program // to be loaded
+	next  *lb.Program // the initial configuration
 	now   *lb.Program
 }
 
@@ -121,14 +122,14 @@ func (p *plane) create(params planeParams) (nothing, error) {
 	p.base = p.next
 	for _, problem := range dp.Check(p.next.Tenants[tenant]) {
 		if problem.Effect == lb.Refused {
-			return nothing{}, fmt.Errorf("%s can't serve the benchmark's frontends: %s", params.Name, problem.Message)
+			return nothing{}, fmt.Errorf("data plane %s rejected the benchmark's frontends: %s", params.Name, problem.Message)
 		}
 	}
 	_, err = dp.Recover(context.Background(), nil)
 	return nothing{}, err
 }
 
-// load applies the whole Program to nothing.
+// load applies the initial configuration to the empty data plane.
 func (p *plane) load(nothing) (applied, error) { return p.apply(p.next) }
 
 func (p *plane) change(c changeParams) (applied, error) {
@@ -161,7 +162,7 @@ func (p *plane) apply(next *lb.Program) (applied, error) {
 		return a, err
 	}
 	if len(out.Refused) > 0 {
-		return a, fmt.Errorf("%d objects refused, first %+v", len(out.Refused), out.Refused[0])
+		return a, fmt.Errorf("the data plane rejected %d objects, starting with %+v", len(out.Refused), out.Refused[0])
 	}
 	p.now = next
 	return a, nil
@@ -178,7 +179,7 @@ func (p *plane) usage(fresh bool) (usage, error) {
 	return u, nil
 }
 
-// spent is what this process, or thread, has used in user and kernel mode, by a clock of its own.
+// cpuTime reads a process or thread CPU clock, which includes user and system time.
 func spent(clock int32) time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(clock, &t); err != nil {
@@ -195,7 +196,8 @@ func resident() int64 {
 	return kilobytes(status, "VmRSS") << 10
 }
 
-// kilobytes is the sum of some lines of /proc/…/status or /proc/meminfo.
+// kilobytes sums the values of the given keys in the contents of /proc/<pid>/status or
+// /proc/meminfo.
 func kilobytes(file []byte, keys ...string) (sum int64) {
 	for line := range bytes.Lines(file) {
 		f := strings.Fields(string(line))

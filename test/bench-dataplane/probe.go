@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// monotonic is the machine's own clock, the same for all processes, in nanoseconds.
+// monotonic returns CLOCK_MONOTONIC in nanoseconds. Its values are comparable across processes.
 func monotonic() int64 {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
@@ -19,34 +19,36 @@ func monotonic() int64 {
 	return t.Nano()
 }
 
-// probePause lies between two probes, so that they leave the processors to what they wait for.
+// probeInterval is the pause between probes, which leaves CPU time for the data plane.
 const probePause = 100 * time.Microsecond
 
-// How long a probe waits for its member to speak: long enough for a busy machine, where it will; where it
-// may be refused, silence says nothing, as of a SYN that met a socket about to be closed, and the next probe is made.
+// Probes that must succeed use longProbeTimeout, which allows for a busy machine. Probes that may
+// be refused use shortProbeTimeout and are repeated after a timeout, because a SYN can be lost when
+// it reaches a listener that is closing.
 const (
 	slow  = time.Second
 	brief = 10 * time.Millisecond
 )
 
-var errSilent = errors.New("no answer")
+var errSilent = errors.New("probe timed out")
 
-// watchParams say what to wait for: a frontend that answers, or answers no more, or flows that go to a member, or elsewhere.
+// watchParams describes the change that the prober waits for.
 type watchParams struct {
 	From   netip.Addr
 	To     netip.AddrPort
 	Member netip.Addr
-	// Ports of the client whose flows are Member's; with them Want says whether they are to go there.
-	// Without, it says whether To is to answer at all.
+	// Ports are client ports that hash to Target. If Ports is set, Want is whether connections from
+	// them should reach Target. Otherwise Want is whether To should respond at all.
 	Ports []uint16
 	Want  bool
 }
 
-// watchResult is when the change was there.
+// watchResult records when a change took effect.
 type watchResult struct {
-	// Last is when the last probe began that found things as before; First is when the first had ended that found them changed.
+	// Last is the start time of the last probe that saw the old state. First is the end time of the
+	// first probe that saw the new state.
 	Last, First int64
-	// Relapses are probes after First that found things as before.
+	// Relapses counts the probes after First that saw the old state.
 	Relapses int
 }
 
@@ -57,7 +59,8 @@ type flowsParams struct {
 	Count  int
 }
 
-// probeOps are those of a client that watches a change take effect, with connections alone.
+// probeOps returns the operations of a client that opens connections to detect when a change takes
+// effect.
 func probeOps() ops {
 	p := &prober{}
 	return ops{
@@ -70,12 +73,13 @@ func probeOps() ops {
 type prober struct {
 	result chan watchResult
 	failed chan error
-	// next port for frontends; used flows of this watch.
+	// next selects the source port for frontend probes. used counts the entries of watchParams.Ports
+	// that the current watch has used.
 	next uint16
 	used int
 }
 
-// flows finds ports of the client whose connections go to a member.
+// findPorts returns client ports whose connections reach the given target.
 func (p *prober) flows(f flowsParams) ([]uint16, error) {
 	var out []uint16
 	for port := uint16(20000); port < 60000 && len(out) < f.Count; port++ {
@@ -88,12 +92,12 @@ func (p *prober) flows(f flowsParams) ([]uint16, error) {
 		}
 	}
 	if len(out) < f.Count {
-		return nil, fmt.Errorf("%d flows go to %s, want %d", len(out), f.Member, f.Count)
+		return nil, fmt.Errorf("found %d client ports that reach target %s, want %d", len(out), f.Member, f.Count)
 	}
 	return out, nil
 }
 
-// watch begins to watch, and returns once it has seen that nothing has changed yet.
+// watch verifies that the change has not taken effect yet and starts probing in the background.
 func (p *prober) watch(w watchParams) (nothing, error) {
 	p.used = 0
 	before, err := p.look(w)
@@ -104,7 +108,7 @@ func (p *prober) watch(w watchParams) (nothing, error) {
 		return nothing{}, err
 	}
 	if before == w.Want {
-		return nothing{}, errors.New("things are as wanted before the change")
+		return nothing{}, errors.New("the probe saw the expected state before the change was applied")
 	}
 	p.result, p.failed = make(chan watchResult, 1), make(chan error, 1)
 	go func() {
@@ -135,11 +139,11 @@ func (p *prober) follow(w watchParams) (watchResult, error) {
 			return r, p.relapses(w, &r.Relapses)
 		}
 	}
-	return r, fmt.Errorf("the change has had no effect for %s", patience)
+	return r, fmt.Errorf("the change did not take effect within %s", patience)
 }
 
-// relapses counts connections that go the old way although one has gone the new. No flow is used twice: conntrack may
-// remember where it went before.
+// countRelapses counts connections that see the old state after the change took effect. It does not
+// reuse client ports, because conntrack may still map them to their old target.
 func (p *prober) relapses(w watchParams, n *int) error {
 	for range 32 {
 		if len(w.Ports) > 0 && p.used >= len(w.Ports) {
@@ -167,10 +171,11 @@ func (p *prober) await(nothing) (watchResult, error) {
 	}
 }
 
-// look makes one connection and says whether it went where it is to go in the end, or would have before.
+// probe opens one connection and reports whether it reached w.Target or, if w.Ports is empty, any
+// target.
 func (p *prober) look(w watchParams) (bool, error) {
 	if len(w.Ports) == 0 {
-		// A port of its own for each, so that nothing remembers the one before.
+		// Use a new source port for each probe to avoid old conntrack entries.
 		p.next = (p.next + 1) % 40000
 		_, err := ask(netip.AddrPortFrom(w.From, 20000+p.next), w.To, brief)
 		return err == nil, silence(err)
@@ -184,7 +189,7 @@ func (p *prober) look(w watchParams) (bool, error) {
 	return who == w.Member, nil
 }
 
-// silence is err if it is that.
+// onlyTimeout returns err if it is a probe timeout, and nil otherwise.
 func silence(err error) error {
 	if errors.Is(err, errSilent) {
 		return err
@@ -192,7 +197,8 @@ func silence(err error) error {
 	return nil
 }
 
-// ask connects, reads which member it reached, and resets the connection.
+// identifyTarget opens and resets a connection, and returns the address of the target that it
+// reached.
 func ask(from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -202,7 +208,7 @@ func ask(from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
 	return meet(fd, from, to, wait)
 }
 
-// meet connects a socket and reads which member it reached.
+// connectAndIdentify connects the socket fd and returns the address of the target that it reached.
 func meet(fd int, from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
 	if err := errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
@@ -239,7 +245,7 @@ func meet(fd int, from, to netip.AddrPort, wait time.Duration) (netip.Addr, erro
 	return netip.AddrFrom4(a), nil
 }
 
-// pause sleeps without Go's timers, whose wake-ups vary.
+// pause sleeps with nanosleep, which has less jitter than Go's timers.
 func pause(d time.Duration) {
 	t := unix.NsecToTimespec(int64(d))
 	unix.Nanosleep(&t, nil)

@@ -12,34 +12,35 @@ import (
 const (
 	tenant = lb.TenantID("tenant")
 	nodes  = lb.GroupID("nodes")
-	// portsAnAddress is how many frontends share an address.
+	// portsPerAddress is the number of frontends that share an address.
 	portsAnAddress = 100
 )
 
-// shape is a Program of one tenant: so many frontends, each with a pool of its own port, over one group of nodes, as
-// Services of type LoadBalancer over a cluster's nodes are.
+// configSpec describes a configuration for one tenant. Each frontend has its own target pool and
+// all pools share one group of nodes, like Services of type LoadBalancer that use node ports.
 type shape struct {
 	Frontends int
 	Members   []netip.Addr
-	// Service is the first address, of the first frontend. MemberPort is where members of the first and the last
-	// frontend listen; nobody listens for the others, which nobody connects to.
+	// Service is the address of the first frontend. TargetPort is the target port of the first and
+	// last frontend. The other frontends receive no traffic, and nothing listens on their target
+	// ports.
 	Service    netip.Addr
 	MemberPort uint16
-	// KeepClient: members see the client's address.
+	// PreserveSourceIP is true if targets see the client's address.
 	KeepClient bool
 }
 
-// last is where the last frontend is served.
+// last returns the address and port of the last frontend.
 func (s *shape) last() netip.AddrPort { return s.socket(s.Frontends - 1) }
 
-// socket is where frontend i is served.
+// socket returns the address and port of frontend i.
 func (s *shape) socket(i int) netip.AddrPort {
 	a := s.Service.As4()
 	a[3] += byte(i / portsAnAddress)
 	return netip.AddrPortFrom(netip.AddrFrom4(a), uint16(servicePort+i%portsAnAddress))
 }
 
-// extra is where one more frontend is served, behind all others.
+// extra returns the address and port for an additional frontend, which sorts after all others.
 func (s *shape) extra() netip.AddrPort {
 	a := s.Service.As4()
 	a[2], a[3] = 200, 1
@@ -68,7 +69,7 @@ func (s *shape) group() *lb.Group {
 	return g
 }
 
-// add appends a frontend; names and sockets must come in order.
+// add appends a frontend. Callers must add names and sockets in ascending order.
 func (s *shape) add(p *lb.Program, snap *lb.Snapshot, name string, at netip.AddrPort, memberPort uint16) {
 	pool := &lb.Pool{
 		ID: lb.PoolID(name), Group: nodes, Port: memberPort, Check: lb.Check{Kind: lb.CheckNone},
@@ -83,7 +84,7 @@ func (s *shape) add(p *lb.Program, snap *lb.Snapshot, name string, at netip.Addr
 	p.Listeners = append(p.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 }
 
-// withDraining is p with one member draining, or not; all else is shared with p.
+// withDraining returns a shallow copy of p with the draining state of one target set.
 func withDraining(p *lb.Program, member netip.Addr, draining bool) *lb.Program {
 	g := *p.Tenants[tenant].Groups[nodes]
 	g.Members = slices.Clone(g.Members)
@@ -97,7 +98,7 @@ func withDraining(p *lb.Program, member netip.Addr, draining bool) *lb.Program {
 	return &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: &snap}, Listeners: p.Listeners, Health: p.Health}
 }
 
-// withFrontend is p with one frontend more; all else is shared with p.
+// withFrontend returns a shallow copy of p with an additional frontend.
 func (s *shape) withFrontend(p *lb.Program, at netip.AddrPort, memberPort uint16) *lb.Program {
 	snap := *p.Tenants[tenant]
 	snap.Frontends, snap.Pools = slices.Clone(snap.Frontends), maps.Clone(snap.Pools)

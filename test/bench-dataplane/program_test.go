@@ -7,7 +7,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// What the benchmark changes is what it says, and nothing else; else it would measure something else.
+// The benchmark's results are valid only if each change affects exactly one target or frontend.
 func TestChangesAreOfOneObject(t *testing.T) {
 	s := shape{Frontends: 1000, Members: members(50), Service: members(1)[0], MemberPort: whoPort}
 	p := s.program()
@@ -19,10 +19,10 @@ func TestChangesAreOfOneObject(t *testing.T) {
 	}
 	out := lb.Diff(p, withDraining(p, s.Members[7], true))
 	if len(out.Groups) != 1 || len(out.Groups[0].Members) != 1 || len(out.Frontends)+len(out.Pools)+len(out.Listeners) != 0 {
-		t.Errorf("one member's change is %+v", out)
+		t.Errorf("diff after draining a target = %+v, want only one changed target", out)
 	}
 	added := lb.Diff(p, s.withFrontend(p, s.extra(), whoPort))
 	if len(added.Frontends) != 1 || len(added.Pools) != 1 || len(added.Listeners) != 1 || len(added.Groups) != 0 {
-		t.Errorf("one frontend's change is %+v", added)
+		t.Errorf("diff after adding a frontend = %+v, want only one frontend, pool and listener", added)
 	}
 }

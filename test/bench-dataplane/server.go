@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What a backend answers: a small body, on a connection that is kept or closed, or a big one.
+// Backends serve a small body with keep-alive, a small body without keep-alive, and a large body.
 const (
 	smallPath = "/"
 	closePath = "/close"
@@ -25,17 +25,21 @@ var (
 )
 
 type serveParams struct {
-	// HTTP and Who are listened at; a Who connection is told the address it reached, and kept until its client ends it.
+	// HTTP and Identity are the listen addresses. An Identity listener sends its own IP address and
+	// keeps the connection open until the client closes it.
 	HTTP, Who []netip.AddrPort
-	// CPUs to run a thread on each; none: one thread on any.
+	// CPUs lists the CPUs to pin one thread each to. If it is empty, the server runs one unpinned
+	// thread.
 	CPUs []int
 }
 
-// serverOps are those of a backend: no more work than the kernel asks for, so that what is measured is what lies
-// between it and the client. Each processor has a thread with sockets and an epoll loop of its own and gets the
-// connections that were begun there: whichever backend the client's thread of that processor is sent to, both processors
-// have the same to do. With a backend a processor, as many requests more as a hash gives one of them would count
-// against what hashes.
+// serverOps returns the operations of a backend server. The server does minimal work so that the
+// load balancer dominates the measurement.
+//
+// Each CPU has a thread with its own listeners and epoll loop, which accepts the connections opened
+// on that CPU. Both CPUs are therefore equally loaded, whichever backend is selected. Giving each
+// backend its own CPU would penalize load balancers that hash, because a hash is never perfectly
+// even.
 func serverOps() ops {
 	return ops{"serve": op(func(p serveParams) (nothing, error) {
 		cpus := p.CPUs
@@ -56,17 +60,17 @@ func serverOps() ops {
 type server struct {
 	poll      int
 	big       int
-	listeners map[int32]bool // true: who
+	listeners map[int32]bool // by file descriptor; true for identity listeners
 	conns     map[int32]*served
 	buf       [16 << 10]byte
 }
 
-// served is a client's connection.
+// serverConn is an accepted connection.
 type served struct {
 	fd   int
 	who  bool
-	part []byte // a request that hasn't come whole
-	// left of the big body still to be sent.
+	part []byte // partially received request
+	// remaining is the number of bytes of the large body that are still to be sent.
 	left int
 }
 
@@ -85,7 +89,7 @@ func newServer(p serveParams, cpu int) (*server, error) {
 	for who, ats := range map[bool][]netip.AddrPort{false: p.HTTP, true: p.Who} {
 		for _, at := range ats {
 			if err := s.listen(at, who, cpu); err != nil {
-				return nil, fmt.Errorf("listening at %s: %w", at, err)
+				return nil, fmt.Errorf("listening on %s: %w", at, err)
 			}
 		}
 	}
@@ -108,7 +112,7 @@ func (s *server) listen(at netip.AddrPort, who bool, cpu int) error {
 			return err
 		}
 	}
-	// Inherited by what is accepted.
+	// Accepted sockets inherit TCP_NODELAY.
 	if err := unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1); err != nil {
 		return err
 	}
@@ -167,10 +171,11 @@ func (s *server) accept(from int, who bool) {
 	}
 }
 
-// edge is told once of whatever a connection can do again.
+// connEvents is the edge-triggered epoll event mask for connections.
 const edge = unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET
 
-// advance does what can be done on a connection; false: it is over.
+// advance reads and writes on a connection until it would block. It returns false if the connection
+// should be closed.
 func (s *server) advance(c *served) bool {
 	for {
 		if c.left > 0 {
@@ -216,7 +221,8 @@ func (s *server) advance(c *served) bool {
 	}
 }
 
-// sendBig goes on with the big body. again: it is through; else ok says whether to wait or to end.
+// sendBig continues sending the large body. done reports whether the body is complete. ok is false
+// if the connection failed.
 func (s *server) sendBig(c *served) (again, ok bool) {
 	for c.left > 0 {
 		at := int64(bigSize - c.left)
@@ -236,7 +242,7 @@ func sockaddr(a netip.AddrPort) *unix.SockaddrInet4 {
 	return &unix.SockaddrInet4{Port: int(a.Port()), Addr: a.Addr().As4()}
 }
 
-// pin keeps the calling thread on one processor; below 0: on any.
+// pin binds the calling thread to a CPU. It does nothing if cpu is negative.
 func pin(cpu int) {
 	if cpu < 0 {
 		return

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// interval is a median with the 95 % interval that the order statistics give by the binomial
-// distribution: exact, with nothing assumed of the distribution and no chance in it.
+// interval is a median and its 95% confidence interval. The interval is computed from order
+// statistics, so it is deterministic and assumes nothing about the distribution.
 type interval struct {
 	Median, Low, High float64
-	// Covers is the interval's true confidence, at least 95 %, if there are six values or more.
+	// Confidence is the exact confidence level. It is at least 0.95 for six or more values.
 	Covers float64
 }
 
@@ -28,7 +28,8 @@ func intervalOf(values []float64) interval {
 	}
 	s := slices.Sorted(slices.Values(values))
 	median := (s[(n-1)/2] + s[n/2]) / 2
-	// The k smallest and the k largest are left out, as many as P(k or fewer of n are on one side) allows.
+	// Exclude the k smallest and k largest values, for the largest k that keeps the two-sided tail
+	// probability within 5%.
 	k, left := 0, binomial(n, 0)
 	for {
 		tail := binomial(n, k+1)
@@ -40,14 +41,14 @@ func intervalOf(values []float64) interval {
 	}
 }
 
-// binomial is the chance that exactly k of n are on one side of the median. (0.5 to the power of n is 0 to a float64 where n is
-// above a thousand.)
+// binomial returns the probability that exactly k of n values are below the median. It uses
+// logarithms because 0.5^n underflows a float64 for n above about 1,000.
 func binomial(n, k int) float64 {
 	lgamma := func(i int) float64 { v, _ := math.Lgamma(float64(i) + 1); return v }
 	return math.Exp(lgamma(n) - lgamma(k) - lgamma(n-k) - float64(n)*math.Ln2)
 }
 
-// ratios divides pairs.
+// ratios divides two slices element by element. The ratio is 0 where the divisor is not positive.
 func ratios(of, by []float64) []float64 {
 	out := make([]float64, len(of))
 	for i := range of {

@@ -13,44 +13,45 @@ import (
 	"time"
 )
 
-// What carries the client's connections, in the order of a round; the round then goes back the same way.
-// What is to be compared most exactly stands in the middle.
+// Names of the baselines without a load balancer and with HAProxy.
 const (
 	direct  = "direct"
 	haproxy = "haproxy"
 )
 
+// variants lists the compared setups in measurement order. Each round runs through the list forward
+// and backward, so the last two, which need the most precise comparison, run closest together.
 var carriers = []string{direct, haproxy, inGo, ours, hands}
 
-// measure is what is measured of each.
+// workload is a traffic pattern and the metric that is reported for it.
 type measure struct {
 	name, unit  string
 	path        string
 	reconnect   bool
-	connections int // on each of two threads
+	connections int // per thread
 	value       func(loadResult) float64
 }
 
 var measures = []measure{
 	{"new connections", "/s", closePath, true, 32, perSecond},
-	{"requests kept alive", "/s", smallPath, false, 32, perSecond},
+	{"keep-alive requests", "/s", smallPath, false, 32, perSecond},
 	{"throughput", "MB/s", bigPath, false, 8, func(r loadResult) float64 { return float64(r.Bytes) / r.Seconds / 1e6 }},
 }
 
 func perSecond(r loadResult) float64 { return float64(r.Requests) / r.Seconds }
 
-// slice is one carrier's turns in one round, for one measure: their medians, so that what else the machine does for a
-// moment costs one turn and not the round.
+// roundResult summarizes one round's samples for one variant and workload. It uses medians so that
+// a brief spike of background load does not distort the round.
 type slice struct {
 	Value float64 `json:"value"`
-	// P50 and P99 of a request's latency, with its handshake where it has one, in microseconds.
+	// P50 and P99 are request latencies in microseconds, including the handshake of new connections.
 	P50     int64  `json:"p50"`
 	P99     int64  `json:"p99"`
 	Failed  int    `json:"failed"`
 	Failure string `json:"failure,omitempty"`
 }
 
-// rounds are the slices of one measure by carrier, one a round.
+// rounds holds the results of one workload, indexed by variant and then by round.
 type rounds map[string][]slice
 
 func (r rounds) values(carrier string) []float64 {
@@ -61,7 +62,7 @@ func (r rounds) values(carrier string) []float64 {
 	return out
 }
 
-// traffic is what part one needs.
+// traffic holds the state of the traffic measurement.
 type traffic struct {
 	*bench
 	generator *helper
@@ -69,7 +70,7 @@ type traffic struct {
 	planes    map[string]*helper
 }
 
-// measureTraffic sends the same load through each carrier, in turn, round by round.
+// measureTraffic sends the same workloads through each load balancer variant in interleaved rounds.
 func (b *bench) measureTraffic(ctx context.Context) (err error) {
 	t := &traffic{bench: b, targets: map[string][]netip.AddrPort{}, planes: map[string]*helper{}}
 	net, err := newNetwork()
@@ -114,7 +115,7 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 		}
 		stops = append(stops, stop)
 	}
-	// Each has had load before the first round counts.
+	// Warm up every variant before the first round.
 	for _, name := range carriers {
 		for _, m := range measures {
 			if _, err := t.load(ctx, name, m, b.turn); err != nil {
@@ -133,7 +134,8 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 	return nil
 }
 
-// carry sets up one carrier on its host. The function returned ends it.
+// startVariant sets up the variant that the host is named after, and returns a function that stops
+// it.
 func (t *traffic) carry(ctx context.Context, net *network, lb *balancer, addresses []netip.Addr) (stop func(), err error) {
 	switch lb.Name() {
 	case direct:
@@ -163,7 +165,7 @@ func (t *traffic) carry(ctx context.Context, net *network, lb *balancer, address
 	return p.stop, nil
 }
 
-// handmadeRules are what one writes by hand for one service.
+// handwrittenRules returns a minimal nftables ruleset that balances one service over two targets.
 func handmadeRules(service netip.Addr, members []netip.Addr) string {
 	return fmt.Sprintf(`table ip handmade {
 	chain prerouting {
@@ -188,7 +190,7 @@ func (b *balancer) nft(ctx context.Context, rules string) error {
 	return b.set(forgetful)
 }
 
-// haproxy is a plain configuration by hand: two threads, as there are two processors.
+// startHAProxy starts HAProxy with a minimal TCP configuration and one thread per CPU.
 func (t *traffic) haproxy(ctx context.Context, lb *balancer, members []netip.Addr) (stop func(), err error) {
 	var c strings.Builder
 	fmt.Fprintf(&c, "global\n  maxconn 4000\n  nbthread %d\n", len(t.cpus))
@@ -206,12 +208,12 @@ func (t *traffic) haproxy(ctx context.Context, lb *balancer, members []netip.Add
 	return stop, nil
 }
 
-// load is one turn.
+// runLoad sends a workload through a variant for the duration d.
 func (t *traffic) load(ctx context.Context, carrier string, m measure, d time.Duration) (loadResult, error) {
 	var r loadResult
 	var err error
 	p := loadParams{Targets: t.targets[carrier], Path: m.path, Reconnect: m.reconnect, Connections: m.connections, Duration: d, CPUs: t.cpus}
-	// A proxy that has just been started may not listen yet.
+	// Retry, because a proxy that has just started may not be listening yet.
 	for deadline := time.Now().Add(patience); ; pause(10 * time.Millisecond) {
 		if err = t.generator.call(ctx, "load", p, &r); err == nil || ctx.Err() != nil || time.Now().After(deadline) {
 			break
@@ -221,13 +223,13 @@ func (t *traffic) load(ctx context.Context, carrier string, m measure, d time.Du
 		return r, fmt.Errorf("%s through %s: %w", m.name, carrier, err)
 	}
 	if r.Requests == 0 && m.path != bigPath {
-		return r, fmt.Errorf("%s through %s: no answer; first failure: %s", m.name, carrier, r.Failure)
+		return r, fmt.Errorf("%s through %s: no request succeeded; first failure: %s", m.name, carrier, r.Failure)
 	}
 	return r, nil
 }
 
-// round measures all carriers there and back and there again, so that a machine that slows down or speeds up
-// meanwhile favours none; every other way the last pair changes places.
+// runRound samples all variants in alternating forward and reverse order, so that drift in the
+// machine's speed favors none of them. The last two variants swap places every two passes.
 func (t *traffic) round(ctx context.Context, round int) error {
 	for _, m := range measures {
 		turns := map[string][]loadResult{}
@@ -264,7 +266,7 @@ func (t *traffic) round(ctx context.Context, round int) error {
 	return nil
 }
 
-// join makes one slice of the turns of a round.
+// summarize combines the samples of one round.
 func join(m measure, turns []loadResult) slice {
 	var s slice
 	var values []float64
@@ -281,7 +283,7 @@ func join(m measure, turns []loadResult) slice {
 	return s
 }
 
-// profiles takes a CPU profile of our data planes under each measure, after all rounds.
+// writeProfiles writes a CPU profile of each Fairlead data plane under each workload.
 func (t *traffic) profiles(ctx context.Context) error {
 	if err := os.MkdirAll(t.profile, 0o755); err != nil {
 		return err

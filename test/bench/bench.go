@@ -19,14 +19,15 @@ import (
 )
 
 const (
-	// many clients create objects at the same time, where it is not one.
+	// concurrency is the number of clients that write objects in parallel.
 	many      = 16
 	namespace = "default"
 	port      = 8080
-	// benchClass is ours; otherClass is nobody's here.
+	// Fairlead implements benchClass. No controller implements otherClass, so Services of that class
+	// measure the cost of Kubernetes alone.
 	benchClass = "fairlead.dev/bench"
 	otherClass = "example.com/other"
-	// patience bounds what must come to an end at all.
+	// waitTimeout keeps a broken run from hanging. It is not a performance bound.
 	patience = 3 * time.Minute
 	// maxWritesPerChange bounds the API writes caused by a single change of a node or Service.
 	maxWritesPerChange = 10
@@ -34,7 +35,7 @@ const (
 	maxBurstCPUPercent = 25
 )
 
-// bench is one run.
+// bench holds the state of one benchmark run.
 type bench struct {
 	*fleet.Fleet
 	options options
@@ -42,7 +43,7 @@ type bench struct {
 	events  *events
 	// failures make the run fail after all measurements are done.
 	failures []error
-	// answered are the Services of the burst and the fill, by name.
+	// serviceCount is the number of Services that measureBurst and fill have left in the cluster.
 	inPlace int
 }
 
@@ -52,7 +53,7 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 		ObjectMeta: metav1.ObjectMeta{Name: "bench"},
 		Spec:       v1alpha1.AddressPoolSpec{Ranges: []string{f.Network.Wide().String()}, Share: v1alpha1.ShareNone},
 	}
-	if o.scale { // Hollow tenants have the other half.
+	if o.scale { // Hollow tenants use the second half of the range.
 		first, _ := halves(f.Network.Wide())
 		pool.Spec.Ranges = []string{first.String()}
 	}
@@ -62,7 +63,7 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 	}
 	for _, o := range []client.Object{pool, class} {
 		if err := f.Hub.API.Create(ctx, o); err != nil {
-			return nil, fmt.Errorf("creating the pool and class of the benchmark: %w", err)
+			return nil, fmt.Errorf("creating the benchmark's AddressPool and LoadBalancerClass: %w", err)
 		}
 	}
 	objects, err := f.Network.Example("web.yaml")
@@ -72,13 +73,13 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 	if err := b.tenant.Apply(ctx, objects...); err != nil {
 		return nil, err
 	}
-	err = poll.Until(ctx, 50*time.Millisecond, "the Pods", func(ctx context.Context) error {
+	err = poll.Until(ctx, 50*time.Millisecond, "the Pods of Deployment web to be ready", func(ctx context.Context) error {
 		d := &appsv1.Deployment{}
 		if err := b.tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "web"}, d); err != nil {
 			return err
 		}
 		if d.Status.ReadyReplicas != *d.Spec.Replicas {
-			return fmt.Errorf("%d of %d are ready", d.Status.ReadyReplicas, *d.Spec.Replicas)
+			return fmt.Errorf("%d of %d replicas are ready", d.Status.ReadyReplicas, *d.Spec.Replicas)
 		}
 		return nil
 	})
@@ -91,7 +92,7 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 
 func (b *bench) close() { b.events.stop() }
 
-// service is a Service of type LoadBalancer over the example's Pods.
+// newService returns a Service of type LoadBalancer that selects the Pods of the web example.
 func service(name, class string) *v1.Service {
 	return &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
@@ -104,7 +105,7 @@ func service(name, class string) *v1.Service {
 	}
 }
 
-// forEach calls do for each name, so many at a time.
+// forEach calls do for each name, with at most clients calls running in parallel.
 func forEach(names []string, clients int, do func(string) error) error {
 	work := make(chan string)
 	errs := make([]error, clients)
@@ -134,7 +135,7 @@ func names(prefix string, n int) []string {
 	return out
 }
 
-// createAll creates Services, by so many clients, and returns how long that took.
+// createAll creates the named Services with parallel clients and returns the elapsed time.
 func (b *bench) createAll(ctx context.Context, names []string, class string, clients int) (time.Duration, error) {
 	began := time.Now()
 	err := forEach(names, clients, func(name string) error {
@@ -155,9 +156,9 @@ func (b *bench) deleteAll(ctx context.Context, names []string) error {
 		if err := b.tenant.API.Delete(ctx, s); err != nil {
 			return fmt.Errorf("deleting %s: %w", name, err)
 		}
-		return poll.Until(ctx, 20*time.Millisecond, name+" to be gone", func(ctx context.Context) error {
+		return poll.Until(ctx, 20*time.Millisecond, name+" to be deleted", func(ctx context.Context) error {
 			if err := b.tenant.API.Get(ctx, client.ObjectKeyFromObject(s), &v1.Service{}); !apierrors.IsNotFound(err) {
-				return fmt.Errorf("it is still there (%w)", err)
+				return fmt.Errorf("got error %w, want NotFound", err)
 			}
 			return nil
 		})

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// measureBursts measures a burst of many clients, which the machine's cores bound, and one
-// of a single client that makes one Service after the other, as kubectl does.
+// measureBursts measures two bursts: one from a single client that creates Services sequentially,
+// as kubectl does, and one from parallel clients, which is CPU-bound.
 func (b *bench) measureBursts(ctx context.Context) error {
 	for _, clients := range []int{1, many} {
 		if err := b.measureBurst(ctx, clients); err != nil {
@@ -23,12 +23,12 @@ func (b *bench) measureBursts(ctx context.Context) error {
 	return nil
 }
 
-// measureBurst creates Services in one burst and waits until all answer through each
-// proxy; and creates as many that nobody here serves, before and after, for comparison.
+// measureBurst creates a burst of Services and waits until all are reachable through every proxy.
+// It measures the baseline before and after the burst for comparison.
 func (b *bench) measureBurst(ctx context.Context, clients int) error {
-	n, name := b.options.burst, fmt.Sprintf("burst of %d by %d clients", b.options.burst, clients)
+	n, name := b.options.burst, fmt.Sprintf("burst of %d Services, %d clients", b.options.burst, clients)
 	if clients == 1 {
-		name = fmt.Sprintf("burst of %d by one client", n)
+		name = fmt.Sprintf("burst of %d Services, 1 client", n)
 	}
 	before, cpuBefore, err := b.alone(ctx, "before", clients)
 	if err != nil {
@@ -64,27 +64,28 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 		return err
 	}
 	alone := (before + after) / 2
-	b.add(name+": all answer through each proxy", "s", s.answered.Sub(began).Seconds(), 0, "")
-	b.add(name+": ratio to creating them alone", "times", s.answered.Sub(began).Seconds()/alone.Seconds(), 0,
-		fmt.Sprintf("creating %d alone: %.2f s before, %.2f s after", n, before.Seconds(), after.Seconds()))
-	b.add(name+": all are created", "s", s.created.Sub(began).Seconds(), 0, "")
-	b.add(name+": all have their address in their status", "s", s.published.Sub(began).Seconds(), 0, "")
-	b.add(name+": first requests after the status that failed", "", float64(s.failed), 0, "one request through each proxy, once the status has the address")
-	b.add(name+": writes a Service", "", float64(counted.total())/float64(n), 9, counted.per(n))
-	b.add(name+": CPU until all answer", "s", cpuAnswered.total().Seconds(), 0, cpuAnswered.String())
-	b.add(name+": CPU until all have their address", "s", cpuBurst.total().Seconds(), 0,
-		fmt.Sprintf("of %.2f that %d processors have: %s", s.published.Sub(began).Seconds()*float64(runtime.NumCPU()), runtime.NumCPU(), cpuBurst))
-	b.add(name+": CPU of creating them alone, mean", "s", (cpuBefore.total()+cpuAfter.total()).Seconds()/2, 0, cpuAfter.String())
+	b.add(name+": time until all are reachable through every proxy", "s", s.answered.Sub(began).Seconds(), 0, "")
+	b.add(name+": time until reachable, relative to the baseline", "times", s.answered.Sub(began).Seconds()/alone.Seconds(), 0,
+		fmt.Sprintf("baseline: creating %d Services that Fairlead ignores took %.2f s before and %.2f s after the burst", n, before.Seconds(), after.Seconds()))
+	b.add(name+": time until all are created", "s", s.created.Sub(began).Seconds(), 0, "")
+	b.add(name+": time until all have an address in their status", "s", s.published.Sub(began).Seconds(), 0, "")
+	b.add(name+": failed requests after the address was published", "", float64(s.failed), 0, "one request per Service and proxy")
+	b.add(name+": API writes per Service", "", float64(counted.total())/float64(n), 9, counted.per(n))
+	b.add(name+": CPU time until all are reachable", "s", cpuAnswered.total().Seconds(), 0, cpuAnswered.String())
+	b.add(name+": CPU time until all have an address", "s", cpuBurst.total().Seconds(), 0,
+		fmt.Sprintf("out of %.2f s available on %d CPUs: %s", s.published.Sub(began).Seconds()*float64(runtime.NumCPU()), runtime.NumCPU(), cpuBurst))
+	b.add(name+": mean CPU time of the baseline", "s", (cpuBefore.total()+cpuAfter.total()).Seconds()/2, 0, cpuAfter.String())
 	own := cpu{}
 	for _, p := range b.ours() {
 		own[p.Name()] = cpuBurst[p.Name()]
 	}
 	b.add(name+": Fairlead's share of the CPU time", "%", 100*own.total().Seconds()/cpuBurst.total().Seconds(), maxBurstCPUPercent,
-		fmt.Sprintf("of %.2f s until all have their address: %s", cpuBurst.total().Seconds(), own))
+		fmt.Sprintf("out of %.2f s used until all Services have an address: %s", cpuBurst.total().Seconds(), own))
 	return nil
 }
 
-// alone creates Services of a class that nobody here serves, and deletes them again.
+// measureBaseline returns the elapsed time and CPU time needed to create a burst of Services that
+// Fairlead ignores. It deletes the Services afterwards.
 func (b *bench) alone(ctx context.Context, prefix string, clients int) (time.Duration, cpu, error) {
 	all := names(prefix, b.options.burst)
 	from := b.cpuNow()
@@ -96,18 +97,19 @@ func (b *bench) alone(ctx context.Context, prefix string, clients int) (time.Dur
 	return took, used, b.deleteAll(ctx, all)
 }
 
-// served is when the last of many Services was created, answered through each proxy, and had its
-// address in its status; and how many of the requests that were made right then failed.
+// serveResult records when a Service, or the last of several, was created, became reachable through
+// every proxy, and got an address in its status. failed counts the requests that failed immediately
+// after the status update.
 type served struct {
 	created, answered, published time.Time
 	failed                       int
 	err                          error
-	// used is what all processes had used when the last of many answered.
+	// used is the cumulative CPU time of each process when the last Service became reachable.
 	used cpu
 }
 
-// serveAll creates Services and waits until all are served. Each is asked from the moment that the
-// ledger grants its address.
+// createAndWait creates the named Services and waits until all are reachable and have an address in
+// their status. It starts probing each address as soon as the manager allocates it.
 func (b *bench) serveAll(ctx context.Context, all []string, clients int) (served, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -141,7 +143,8 @@ func (b *bench) serveAll(ctx context.Context, all []string, clients int) (served
 	return last, nil
 }
 
-// serveOne follows one Service; waiting are those that don't answer yet.
+// waitForService waits until one Service is reachable and has an address in its status. waiting
+// counts the Services that are not reachable yet.
 func (b *bench) serveOne(ctx context.Context, name string, waiting *atomic.Int64) (s served) {
 	grant, err := b.events.await(ctx, granted, name)
 	if err != nil {
@@ -166,8 +169,8 @@ func (b *bench) serveOne(ctx context.Context, name string, waiting *atomic.Int64
 	return s
 }
 
-// answered asks an address through all proxies at the same time, each until it answers, and returns
-// when the last did.
+// waitUntilReachable probes an address through all proxies in parallel until each has responded. It
+// returns the time of the last response.
 func (b *bench) answered(ctx context.Context, a netip.Addr) (time.Time, error) {
 	errs := make([]error, len(b.Proxies))
 	var all sync.WaitGroup
@@ -188,13 +191,13 @@ func (b *bench) answered(ctx context.Context, a netip.Addr) (time.Time, error) {
 	all.Wait()
 	for _, err := range errs {
 		if err != nil {
-			return time.Time{}, fmt.Errorf("asking %s: %w", a, err)
+			return time.Time{}, fmt.Errorf("probing %s: %w", a, err)
 		}
 	}
 	return time.Now(), nil
 }
 
-// fill creates Services until enough are in place.
+// fill creates Services until the cluster has the number set by -in-place.
 func (b *bench) fill(ctx context.Context) error {
 	if n := b.options.inPlace - b.inPlace; n > 0 {
 		if _, err := b.serveAll(ctx, names("fill", n), many); err != nil {

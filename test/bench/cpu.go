@@ -12,13 +12,15 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// clockTick is USER_HZ, which is 100 on every Linux that Go runs on.
+// clockTick is the unit of CPU times in /proc. USER_HZ is 100 on all Linux platforms that Go
+// supports.
 const clockTick = 10 * time.Millisecond
 
-// cpu is the processor time that processes have used so far, by name.
+// cpuTimes maps process names to the CPU time they have used.
 type cpu map[string]time.Duration
 
-// cpuNow reads it for all processes of the fleet, and this one.
+// readCPUTimes returns the cumulative CPU time of the control planes, the Fairlead processes and
+// this process.
 func (b *bench) cpuNow() cpu {
 	now := cpu{"this benchmark": used(os.Getpid())}
 	add := func(p *testkit.Process) { now[p.Name()] = used(p.PID()) }
@@ -35,13 +37,13 @@ func (b *bench) cpuNow() cpu {
 	return now
 }
 
-// used is the user and system time of a process; 0 if it can't be read.
+// processCPUTime returns the user plus system time of a process, or 0 if it cannot be read.
 func used(pid int) time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
-	// The fields after the command's name, which may hold anything: state is the first.
+	// Skip past the command name, which may contain spaces and parentheses. fields[0] is the state.
 	fields := strings.Fields(string(text)[strings.LastIndexByte(string(text), ')')+1:])
 	if len(fields) < 13 {
 		return 0
@@ -56,7 +58,7 @@ func used(pid int) time.Duration {
 	return time.Duration(user+system) * clockTick
 }
 
-// since returns what was used since an earlier look.
+// since returns the CPU time that each process has used since an earlier sample.
 func (c cpu) since(earlier cpu) cpu {
 	d := cpu{}
 	for name, t := range c {
@@ -72,7 +74,7 @@ func (c cpu) total() (sum time.Duration) {
 	return sum
 }
 
-// String lists what used most.
+// String lists the processes in descending order of CPU time.
 func (c cpu) String() string {
 	names := slices.SortedFunc(maps.Keys(c), func(a, b string) int { return cmp.Or(cmp.Compare(c[b], c[a]), strings.Compare(a, b)) })
 	parts := []string{}

@@ -18,18 +18,20 @@ import (
 )
 
 const (
-	// askEvery is the time between two requests through one proxy, askWithin how long each may take.
+	// probeInterval is the time between two requests through the same proxy.
 	askEvery  = 10 * time.Millisecond
 	askWithin = time.Second
-	// slow is a request that a proxy tried at the dead node first. None takes a tenth of it otherwise.
+	// A request slower than slowThreshold was sent to the failed node first and then retried. Normal
+	// requests take less than a tenth of this time.
 	slow = 500 * time.Millisecond
-	// unseen is how long nothing may have met the dead node, so that nothing will.
+	// Failover is considered complete once no request has hit the failed node for quietPeriod.
 	unseen = 4 * time.Second
-	// mostDeath: two checks 2 s apart that nobody answers within 1 s, after up to 2 s; a tenth of that by chance, and a moment.
+	// maxFailoverTime allows for two failed health checks with a 2s interval and a 1s timeout, plus
+	// 10% jitter and a small margin.
 	mostDeath = 6 * time.Second
 )
 
-// checkDeathPrerequisites returns an error if measureDeaths cannot run on this machine.
+// checkFailoverPrerequisites returns an error if measureFailovers cannot run on this machine.
 func checkDeathPrerequisites() error {
 	network := netns.New()
 	defer network.Close()
@@ -45,7 +47,7 @@ func checkDeathPrerequisites() error {
 	return nil
 }
 
-// measureDeaths has a node die under each data plane, in fleets of their own.
+// measureFailovers measures a node failure with each data plane, using a new fleet each time.
 func (b *bench) measureDeaths(ctx context.Context) error {
 	for _, plane := range []string{"builtin", "nftables"} {
 		if err := b.measureDeath(ctx, plane); err != nil {
@@ -55,7 +57,8 @@ func (b *bench) measureDeaths(ctx context.Context) error {
 	return nil
 }
 
-// measureDeath has packets to a node vanish, as when its power is cut, and looks which requests met it still.
+// measureFailover drops all packets to a node, as if it had lost power, and measures how long the
+// proxies keep sending requests to it.
 func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	f, err := fleet.Start(ctx, fleet.Options{
 		Self: filepath.Join(filepath.Dir(b.Dir), "fairlead"), KubeBinary: b.options.kube, Dir: filepath.Join(filepath.Dir(b.Dir), "death-"+plane),
@@ -81,7 +84,7 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	}
 	for _, p := range f.Proxies {
 		way := p.Way(address, port)
-		err := poll.Until(waiting, 50*time.Millisecond, p.Name+" to answer", func(ctx context.Context) error {
+		err := poll.Until(waiting, 50*time.Millisecond, p.Name+" to respond", func(ctx context.Context) error {
 			_, err := way.Ask(ctx, "/")
 			return err
 		})
@@ -100,13 +103,13 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	if err := kill(ctx, tenant, tenant.Nodes()[1].Address); err != nil {
 		return err
 	}
-	err = poll.Until(waiting, 20*time.Millisecond, "no request to meet the dead node", func(context.Context) error {
+	err = poll.Until(waiting, 20*time.Millisecond, "requests to stop hitting the failed node", func(context.Context) error {
 		met := last.when()
 		if met.Before(died) {
 			met = died
 		}
 		if left := unseen + askWithin - time.Since(met); left > 0 {
-			return fmt.Errorf("for another %s", left)
+			return fmt.Errorf("the quiet period ends in %s", left)
 		}
 		return nil
 	})
@@ -116,22 +119,22 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 		return err
 	}
 	if last.when().Before(died) {
-		return errors.New("no request met the dead node: nothing was measured")
+		return errors.New("invalid measurement: no request hit the failed node")
 	}
-	b.add("a node dies ("+plane+"): the last connection to it", "s", last.when().Sub(died).Seconds(), mostDeath.Seconds(), fmt.Sprintf("two checks 2 s apart, 1 s each to answer, and a moment; %d requests met it", last.met))
+	b.add("node failure ("+plane+"): time until the node gets no new connections", "s", last.when().Sub(died).Seconds(), mostDeath.Seconds(), fmt.Sprintf("the bound allows for two health checks with a 2 s interval and a 1 s timeout; %d requests hit the node", last.met))
 	return nil
 }
 
-// awaitWeb waits until the Service web has an address.
+// waitForWebAddress waits until the Service "web" has an address and returns it.
 func awaitWeb(ctx context.Context, t *fleet.Tenant) (a netip.Addr, err error) {
-	err = poll.Until(ctx, 50*time.Millisecond, "the address of web", func(ctx context.Context) (err error) {
+	err = poll.Until(ctx, 50*time.Millisecond, "Service web to have an address", func(ctx context.Context) (err error) {
 		a, err = t.ServiceAddress(ctx, "web")
 		return err
 	})
 	return a, err
 }
 
-// kill drops all packets to a node, in the network namespace of the nodes.
+// blackholeNode drops all packets to a node with an nftables rule in the nodes' network namespace.
 func kill(ctx context.Context, t *fleet.Tenant, node netip.Addr) error {
 	for _, p := range t.Processes() {
 		if !strings.HasSuffix(p.Name(), " nodes") {
@@ -139,14 +142,15 @@ func kill(ctx context.Context, t *fleet.Tenant, node netip.Addr) error {
 		}
 		rule := fmt.Sprintf("table inet bench { chain in { type filter hook input priority -10; ip daddr %s drop; }; }", node)
 		if out, err := exec.CommandContext(ctx, "nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", p.PID()), "nft", rule).CombinedOutput(); err != nil {
-			return fmt.Errorf("killing node %s: %w: %s", node, err, out)
+			return fmt.Errorf("dropping packets to node %s: %w: %s", node, err, out)
 		}
 		return nil
 	}
 	return fmt.Errorf("%s has no nodes", t.Name())
 }
 
-// lastMet is when the last request began that met the dead node, and how many did.
+// failedNodeHits counts the requests that hit the failed node and records when the last one
+// started.
 type lastMet struct {
 	mu  sync.Mutex
 	at  time.Time
@@ -159,7 +163,8 @@ func (l *lastMet) when() time.Time {
 	return l.at
 }
 
-// ask asks again and again, and waits for no answer before it asks the next time.
+// probe starts a request every probeInterval until ctx is done, without waiting for earlier
+// responses.
 func (l *lastMet) ask(ctx context.Context, way traffic.Way) {
 	var all sync.WaitGroup
 	defer all.Wait()

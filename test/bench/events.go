@@ -18,34 +18,30 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// what can be seen of a Service in a watch.
+// milestone is a step in the provisioning of a Service that can be observed through a watch.
 type what string
 
 const (
-	// seen: the Service is there.
-	seen what = "the Service"
-	// wanted: its LoadBalancer is in the hub.
-	wanted what = "its LoadBalancer"
-	// granted: the ledger grants it an address.
-	granted what = "a grant"
-	// published: its address is in its status.
-	published what = "the address in its status"
+	seen      what = "the creation"
+	wanted    what = "the hub LoadBalancer"
+	granted   what = "the address allocation"
+	published what = "the status address"
 )
 
-// mark is when something was seen of a Service, and which address, if any.
+// observation records when a Service reached a milestone, and its address if it has one.
 type mark struct {
-	done    chan struct{} // closed when the rest is set
+	done    chan struct{} // closed once the other fields are set
 	at      time.Time
 	address netip.Addr
 }
 
-// events notes when things were seen in watches.
+// events records when each Service reaches each milestone.
 type events struct {
 	stop context.CancelFunc
 
 	mu    sync.Mutex
 	marks map[markOf]*mark
-	// programmed are the LoadBalancers that are.
+	// programmed is the set of LoadBalancers whose Programmed condition is true.
 	programmed map[client.ObjectKey]struct{}
 }
 
@@ -54,7 +50,8 @@ type markOf struct {
 	service string
 }
 
-// watchEvents watches until stop: plainly, with no filter and no cache.
+// watchEvents watches Services, Addresses and LoadBalancers directly, without an informer cache,
+// until the result's stop function is called.
 func watchEvents(ctx context.Context, f *fleet.Fleet) (*events, error) {
 	ctx, stop := context.WithCancel(ctx)
 	e := &events{stop: stop, marks: map[markOf]*mark{}, programmed: map[client.ObjectKey]struct{}{}}
@@ -80,14 +77,14 @@ func watchEvents(ctx context.Context, f *fleet.Fleet) (*events, error) {
 	return e, nil
 }
 
-// follow takes in what comes after a version. An API server ends the watch of a client that is slow, as
-// this one is on a busy machine: it goes on where it was.
+// watchFrom processes the events after a resource version. It resumes closed watches, because the
+// API server disconnects slow clients and this client can be slow on a busy machine.
 func (e *events) follow(ctx context.Context, version string, open func(version string) (watch.Interface, error)) {
 	for ctx.Err() == nil {
 		w, err := open(version)
 		if err != nil {
 			if ctx.Err() == nil {
-				say("watching goes on later: %v", err)
+				say("failed to start a watch, retrying: %v", err)
 			}
 			select {
 			case <-ctx.Done():
@@ -154,19 +151,18 @@ func (e *events) loadBalancer(kind watch.EventType, l *clusterv1.LoadBalancer, n
 	}
 }
 
-// serviceOf names the Service of a LoadBalancer, which is called as that, and a hash.
+// serviceOf returns the Service name for a LoadBalancer name, which has the form <service>-<hash>.
 func serviceOf(loadBalancer string) string {
 	return loadBalancer[:max(0, strings.LastIndexByte(loadBalancer, '-'))]
 }
 
-// countProgrammed counts the LoadBalancers that are programmed.
 func (e *events) countProgrammed() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return len(e.programmed)
 }
 
-// of returns the mark, which may still be to come.
+// get returns the observation for a milestone, creating a pending one if necessary.
 func (e *events) of(w what, service string) *mark {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -179,12 +175,12 @@ func (e *events) of(w what, service string) *mark {
 	return m
 }
 
-// set keeps the first time.
+// set records a milestone unless it has already been recorded.
 func (e *events) set(w what, service string, at time.Time, a netip.Addr) {
 	m := e.of(w, service)
 	select {
 	case <-m.done:
-	default: // the one follower of these objects is the only one that closes
+	default: // Only one goroutine sets each milestone, so the channel is closed once.
 		m.at, m.address = at, a
 		close(m.done)
 	}
@@ -196,7 +192,7 @@ func (e *events) forget(w what, service string) {
 	delete(e.marks, markOf{w, service})
 }
 
-// await waits until something is seen of a Service.
+// await waits until a Service reaches a milestone.
 func (e *events) await(ctx context.Context, w what, service string) (*mark, error) {
 	m := e.of(w, service)
 	select {

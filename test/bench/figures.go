@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// figure is one measured number beside its bound; no bound: for information.
+// result is a measured value and its upper bound. A zero Bound is not printed.
 type figure struct {
 	Name     string  `json:"name"`
 	Measured float64 `json:"measured"`
 	Bound    float64 `json:"bound,omitempty"`
 	Unit     string  `json:"unit"`
-	// Because says where the bound comes from, or what the number is made of.
+	// Details explains the bound or breaks down the value.
 	Because string `json:"because,omitempty"`
 	Pass    bool   `json:"pass"`
 }
@@ -56,7 +56,7 @@ func (f figure) String() string {
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// quantile of some durations, by the nearest rank; 0 of none.
+// quantile returns the nearest-rank q-quantile of ds, or 0 if ds is empty.
 func quantile(ds []time.Duration, q float64) time.Duration {
 	if len(ds) == 0 {
 		return 0

@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// floodedSingles is the number of Services created with a flood, and again without one.
+	// floodSamples is the number of Services created with a flood, and again without one.
 	floodedSingles = 15
-	// floodedObjects are those that are written again and again.
+	// floodedObjects is the number of LoadBalancers that the flood patches repeatedly.
 	floodedObjects = 20
 )
 
-// measureFlood has one tenant change what it wants as fast as it is answered, and another one create a Service.
+// measureFlood measures how long a new Service takes to become reachable while another tenant
+// floods the hub with LoadBalancer updates.
 func (h *hollow) measureFlood(ctx context.Context) error {
 	alone, aloneWay, err := h.answers(ctx, "alone")
 	if err != nil {
@@ -35,16 +36,17 @@ func (h *hollow) measureFlood(ctx context.Context) error {
 		return err
 	}
 	if taken == 0 {
-		return fmt.Errorf("nothing of the flood was taken: nothing was measured")
+		return fmt.Errorf("invalid measurement: the hub accepted no writes from the flooding tenant")
 	}
-	h.add(fmt.Sprintf("one more beside a tenant that floods, at %d: answers, median of %d", h.options.loadBalancers, floodedSingles), "ms",
-		milliseconds(beside), 0, fmt.Sprintf("without the flood: %.1f ms, %s; beside it %s; the flood: %d clients, %.0f changes a second, and what follows from them",
+	h.add(fmt.Sprintf("new Service during another tenant's write flood, %d LoadBalancers: time until reachable, median of %d", h.options.loadBalancers, floodedSingles), "ms",
+		milliseconds(beside), 0, fmt.Sprintf("without the flood: %.1f ms, %s; with the flood: %s; %d clients sent %.0f updates per second",
 			milliseconds(alone), aloneWay, way, many, float64(taken)/time.Since(began).Seconds()))
 	h.add("new Service during a flood: ratio to no flood", "times", beside.Seconds()/alone.Seconds(), 0, "")
 	return nil
 }
 
-// answers is how long one Service more takes to answer, the median, and where on the way it was when.
+// sampleLatency returns the median time until a new Service is reachable, and a description of the
+// median times of the intermediate steps.
 func (h *hollow) answers(ctx context.Context, prefix string) (_ time.Duration, way string, _ error) {
 	var took, asked, given []time.Duration
 	for i := range floodedSingles {
@@ -70,10 +72,11 @@ func (h *hollow) answers(ctx context.Context, prefix string) (_ time.Duration, w
 			return 0, "", err
 		}
 	}
-	return quantile(took, 0.5), fmt.Sprintf("in the hub after %.0f, granted after %.0f", milliseconds(quantile(asked, 0.5)), milliseconds(quantile(given, 0.5))), nil
+	return quantile(took, 0.5), fmt.Sprintf("LoadBalancer created after %.0f ms, address allocated after %.0f ms", milliseconds(quantile(asked, 0.5)), milliseconds(quantile(given, 0.5))), nil
 }
 
-// flood writes until the function that it returns is called, which returns how many writes were taken.
+// flood patches the first tenant's LoadBalancers as fast as possible until stop is called. stop
+// returns the number of successful writes.
 func (h *hollow) flood(ctx context.Context) (stop func() int64) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup

@@ -26,19 +26,20 @@ import (
 const (
 	hollowClass = "hollow"
 	hollowNodes = 3
-	// healthPort is where kube-proxy says that a node serves: one check a node, whatever the number of LoadBalancers.
+	// healthPort is kube-proxy's health check port. Using it results in one health check per node,
+	// regardless of the number of LoadBalancers.
 	healthPort = 10256
-	// hollowPort is of all hollow LoadBalancers, each of which has an address of its own. Nobody on this machine should listen there at
-	// all addresses.
+	// hollowPort is the frontend port of every hollow tenant's LoadBalancers, which all have
+	// different addresses. No process on this machine may listen on it with a wildcard address.
 	hollowPort = 20000
 	// hollowNodePort is the first node port of each hollow tenant. It is outside the real tenant's range.
 	hollowNodePort = 21000
-	// sayEvery is how often a fill says how far it is.
+	// progressInterval is how often fill logs its progress.
 	sayEvery = 15 * time.Second
 )
 
-// hollow are tenants without clusters: what their agents would write is written under the agents' identities, and their
-// nodes are sockets of this program that answer health checks.
+// hollow simulates tenants that have no cluster. It writes the objects that their agents would
+// write, using the agents' ServiceAccounts, and responds to the health checks of their nodes.
 type hollow struct {
 	*bench
 	tenants []*hollowTenant
@@ -68,7 +69,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 	}
 	for _, o := range []client.Object{pool, class} {
 		if err := b.Hub.API.Create(ctx, o); err != nil {
-			return nil, fmt.Errorf("creating the pool and class of hollow tenants: %w", err)
+			return nil, fmt.Errorf("creating the AddressPool and LoadBalancerClass for hollow tenants: %w", err)
 		}
 	}
 	for i := range b.options.tenants {
@@ -95,7 +96,7 @@ func (h *hollow) close() {
 	}
 }
 
-// halves splits a range.
+// splitPrefix splits an IPv4 prefix into two halves.
 func halves(p netip.Prefix) (first, second netip.Prefix) {
 	b := p.Masked().Addr().As4()
 	bits := p.Bits()
@@ -103,10 +104,11 @@ func halves(p netip.Prefix) (first, second netip.Prefix) {
 	return netip.PrefixFrom(p.Masked().Addr(), bits+1), netip.PrefixFrom(netip.AddrFrom4(b), bits+1)
 }
 
-// tenant makes tenant i: its Tenant, the group of its nodes, and the nodes.
+// createTenant creates the Tenant and node TargetGroup of tenant i, and starts a health check
+// server for each of its nodes.
 func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 	t := &hollowTenant{name: fmt.Sprintf("hollow-%02d", i)}
-	// Beside the fleet's own nodes, whose third byte is 1 or 2.
+	// Avoid the addresses of the real tenants' nodes, whose third octet is 1 or 2.
 	nodes := netip.PrefixFrom(h.tenant0().Prev(), 24).Masked().Addr().As4()
 	nodes[2] = byte(100 + i)
 	o := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{netip.PrefixFrom(netip.AddrFrom4(nodes), 24).String()}}}
@@ -114,7 +116,7 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 		return nil, fmt.Errorf("creating tenant %s: %w", t.name, err)
 	}
 	account := client.ObjectKey{Namespace: t.name, Name: v1alpha1.AgentServiceAccount}
-	err := poll.Until(ctx, 20*time.Millisecond, "the manager to make "+account.String(), func(ctx context.Context) error {
+	err := poll.Until(ctx, 20*time.Millisecond, "the manager to create ServiceAccount "+account.String(), func(ctx context.Context) error {
 		return h.Hub.API.Get(ctx, account, &v1.ServiceAccount{})
 	})
 	if err != nil {
@@ -141,15 +143,15 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 			return nil, err
 		}
 	}
-	// The agent's identity gets its rights a moment after it was made.
+	// Retry, because the ServiceAccount gets its RBAC permissions shortly after it is created.
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return t, poll.Until(ctx, 50*time.Millisecond, "the nodes of "+t.name, func(ctx context.Context) error {
+	return t, poll.Until(ctx, 50*time.Millisecond, "the creation of the node TargetGroup of "+t.name, func(ctx context.Context) error {
 		return client.IgnoreAlreadyExists(t.hub.Create(ctx, g.DeepCopy()))
 	})
 }
 
-// tenant0 is the address of the real tenant's first node.
+// firstNodeAddress returns the address of the real tenant's first node.
 func (h *hollow) tenant0() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
 
 func (h *hollow) serve(a netip.AddrPort) error {
@@ -163,7 +165,7 @@ func (h *hollow) serve(a netip.AddrPort) error {
 	return nil
 }
 
-// loadBalancer is what an agent would make of a Service.
+// loadBalancer returns the LoadBalancer that an agent would create for the tenant's i-th Service.
 func (t *hollowTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 	s := &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprintf("web-%03d", i), UID: types.UID(fmt.Sprintf("%s-%d", t.name, i))},
@@ -179,7 +181,7 @@ func (t *hollowTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 	}
 }
 
-// filled is what it took to create LoadBalancers and have them programmed.
+// fillResult is the cost of creating and programming count LoadBalancers.
 type filled struct {
 	count  int
 	took   time.Duration
@@ -187,7 +189,7 @@ type filled struct {
 	writes writes
 }
 
-// each is what one of them cost some processes.
+// cpuPerLoadBalancer returns the combined CPU time of the named processes per LoadBalancer.
 func (f *filled) each(processes ...string) (sum time.Duration) {
 	for _, p := range processes {
 		sum += f.used[p]
@@ -195,7 +197,7 @@ func (f *filled) each(processes ...string) (sum time.Duration) {
 	return sum / time.Duration(f.count)
 }
 
-// fill creates LoadBalancers until there are so many, spread over the tenants, and waits until all are programmed.
+// fill creates LoadBalancers until there are size in total and waits until all are programmed.
 func (h *hollow) fill(ctx context.Context, size int) (*filled, error) {
 	from, err := h.now()
 	if err != nil {
@@ -208,18 +210,18 @@ func (h *hollow) fill(ctx context.Context, size int) (*filled, error) {
 	if err := h.create(ctx, size); err != nil {
 		return nil, err
 	}
-	say("       %d created after %s", f.count, time.Since(began).Round(time.Second))
+	say("       %d LoadBalancers created after %s", f.count, time.Since(began).Round(time.Second))
 	waiting, cancel := context.WithTimeout(ctx, 4*patience)
 	defer cancel()
 	said := time.Now()
-	err = poll.Until(waiting, 50*time.Millisecond, fmt.Sprintf("%d LoadBalancers more to be programmed", f.count), func(context.Context) error {
+	err = poll.Until(waiting, 50*time.Millisecond, fmt.Sprintf("%d new LoadBalancers to be programmed", f.count), func(context.Context) error {
 		n := h.events.countProgrammed() - before
 		if time.Since(said) > sayEvery {
 			said = time.Now()
-			say("       %d programmed after %s", n, said.Sub(began).Round(time.Second))
+			say("       %d LoadBalancers programmed after %s", n, said.Sub(began).Round(time.Second))
 		}
 		if n < f.count {
-			return fmt.Errorf("%d are", n)
+			return fmt.Errorf("only %d are programmed", n)
 		}
 		return nil
 	})
@@ -235,7 +237,7 @@ func (h *hollow) fill(ctx context.Context, size int) (*filled, error) {
 	return f, err
 }
 
-// create creates LoadBalancers until there are so many.
+// create creates LoadBalancers, spread evenly over the tenants, until there are size in total.
 func (h *hollow) create(ctx context.Context, size int) error {
 	type job struct {
 		t *hollowTenant
@@ -248,7 +250,7 @@ func (h *hollow) create(ctx context.Context, size int) error {
 		all.Go(func() {
 			for j := range work {
 				if err := j.t.hub.Create(ctx, j.t.loadBalancer(j.i)); err != nil && errs[w] == nil {
-					errs[w] = fmt.Errorf("creating a LoadBalancer of %s: %w", j.t.name, err)
+					errs[w] = fmt.Errorf("creating a LoadBalancer for tenant %s: %w", j.t.name, err)
 				}
 			}
 		})
@@ -263,7 +265,8 @@ func (h *hollow) create(ctx context.Context, size int) error {
 	return errors.Join(errs...)
 }
 
-// someServed are the addresses and ports of the first, a middle and the last tenant's last LoadBalancer.
+// sampleFrontends returns the address and port of the newest LoadBalancer of the first, middle and
+// last tenant.
 func (h *hollow) someServed(ctx context.Context) ([]netip.AddrPort, error) {
 	var out []netip.AddrPort
 	for _, t := range []*hollowTenant{h.tenants[0], h.tenants[len(h.tenants)/2], h.tenants[len(h.tenants)-1]} {
@@ -283,7 +286,7 @@ func (h *hollow) someServed(ctx context.Context) ([]netip.AddrPort, error) {
 	return out, nil
 }
 
-// accepts waits until somebody accepts connections there.
+// waitForListener waits until a TCP connection to the address succeeds.
 func accepts(ctx context.Context, at netip.AddrPort) error {
 	return poll.Until(ctx, 5*time.Millisecond, at.String()+" to accept connections", func(ctx context.Context) error {
 		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", at.String())

@@ -1,12 +1,13 @@
-// Command bench measures one fleet on this machine: one tenant of three nodes,
-// two proxies, real API servers. Each figure stands beside what the same servers
-// need in the same run for nothing but creating objects and seeing them in a
-// watch, so that figures of two machines, or of a busy one, can be compared.
+// Command bench measures Fairlead's control plane on the local machine, using real API servers, two
+// proxies and one tenant with three nodes. It prints each result and its bound as text or JSON, and
+// fails if a bound is exceeded.
 //
-//	fleet ─▶ burst, fill, one more, node ─▶ figures, each with its bound ─▶ text or JSON
+// Latencies are reported next to a baseline from the same run: the time that the API server needs
+// to create Services that Fairlead ignores. This makes results comparable across machines and under
+// background load.
 //
-// With -scale it fills the hub with tenants whose clusters are not there, up to what a fleet is to bear, and looks
-// at one more, at rest and at restarts.
+// With -scale, it fills the hub with hollow tenants (simulated tenants without a cluster) and
+// measures the cost of adding a Service, idle resource usage and proxy restarts.
 package main
 
 import (
@@ -28,12 +29,12 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// What is measured by default.
+// Default values of the -parts flag.
 const (
 	unprivilegedParts = "bursts,single,node"
 	parts             = unprivilegedParts + ",death"
 	scaleParts        = "more,rest,restarts,nodes,flood"
-	// scalePart is what -scale measures, instead of all else.
+	// scalePart is the only top-level part that runs with -scale.
 	scalePart = "scale"
 )
 
@@ -46,13 +47,13 @@ type options struct {
 	inPlace int
 	singles int
 	scale   bool
-	// tenants without clusters, and their LoadBalancers together.
+	// The number of hollow tenants, and the total number of their LoadBalancers.
 	tenants, loadBalancers int
 	rest                   time.Duration
 }
 
-// seatsPerProcessor is how many requests the hub's API server answers at once, as config/rbac/README.md advises: those that are
-// let in share the processors.
+// seatsPerProcessor sets the concurrency limit of the hub's API server, per CPU. Admitted requests
+// compete for CPU, so API Priority and Fairness isolates tenants only if the limit is low.
 const seatsPerProcessor = 11
 
 func main() {
@@ -60,16 +61,16 @@ func main() {
 	defer stop()
 	o := options{}
 	flag.StringVar(&o.output, "o", "text", "output format, one line per result: text or json")
-	flag.StringVar(&o.profile, "profile", "", "directory for CPU profiles of our processes and the API servers, during burst, singles, fills, one more of a scale, rest and flood; then leave restarts out of -parts")
+	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead and the API servers to; omit restarts from -parts when profiling")
 	flag.StringVar(&o.kube, "kube", "", "path of the kube binary (default: $FAIRLEAD_KUBE, else bin/kube)")
-	flag.StringVar(&o.parts, "parts", "", "what is measured (default "+parts+", of which single and node fill up first, and death needs root and nft; with -scale, which fills up in any case, "+scaleParts+")")
-	flag.IntVar(&o.burst, "burst", 300, "Services created in one burst")
-	flag.IntVar(&o.inPlace, "in-place", 1000, "Services in place when one more is created")
-	flag.IntVar(&o.singles, "singles", 50, "how often one more is created")
-	flag.BoolVar(&o.scale, "scale", false, "measure a fleet of many tenants, instead of one of one tenant")
-	flag.IntVar(&o.tenants, "tenants", 50, "hollow tenants, with -scale; at most 100")
-	flag.IntVar(&o.loadBalancers, "load-balancers", 10000, "LoadBalancers of all hollow tenants together, with -scale")
-	flag.DurationVar(&o.rest, "rest", 2*time.Minute, "how long a fleet at rest is watched, with -scale")
+	flag.StringVar(&o.parts, "parts", "", "comma-separated measurements to run; death (node failure) requires root and nft (default "+parts+", or "+scaleParts+" with -scale)")
+	flag.IntVar(&o.burst, "burst", 300, "number of Services to create in each burst")
+	flag.IntVar(&o.inPlace, "in-place", 1000, "number of Services that exist before the single and node measurements")
+	flag.IntVar(&o.singles, "singles", 50, "number of times to measure the creation of a single Service")
+	flag.BoolVar(&o.scale, "scale", false, "measure a hub with many simulated tenants instead of one tenant")
+	flag.IntVar(&o.tenants, "tenants", 50, "number of simulated tenants with -scale (at most 100)")
+	flag.IntVar(&o.loadBalancers, "load-balancers", 10000, "total number of LoadBalancers with -scale")
+	flag.DurationVar(&o.rest, "rest", 2*time.Minute, "how long to measure idle resource usage with -scale")
 	flag.Parse()
 	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -82,7 +83,7 @@ func run(ctx context.Context, o options) (err error) {
 		return fmt.Errorf("-o %q: must be text or json", o.output)
 	}
 	if o.tenants < 1 || o.tenants > 100 || o.loadBalancers < o.tenants {
-		return fmt.Errorf("-tenants %d, -load-balancers %d: must be 1 to 100, and one or more for each", o.tenants, o.loadBalancers)
+		return fmt.Errorf("-tenants %d, -load-balancers %d: need 1 to 100 tenants and at least one LoadBalancer per tenant", o.tenants, o.loadBalancers)
 	}
 	if o.parts == "" && o.scale {
 		o.parts = scaleParts
@@ -133,12 +134,12 @@ func run(ctx context.Context, o options) (err error) {
 		doing string
 		do    func(context.Context) error
 	}{
-		{"bursts", fmt.Sprintf("bursts of %d Services, and the same number alone before and after", o.burst), b.measureBursts},
-		{"single,node", fmt.Sprintf("filling up to %d Services", o.inPlace), b.fill},
-		{"single", fmt.Sprintf("one Service more, %d times, each beside an echo", o.singles), b.measureSingles},
-		{"node", "a node's change", b.measureNode},
-		{"death", "a node's death, in network namespaces, for each data plane", b.measureDeaths},
-		{scalePart, fmt.Sprintf("%d hollow tenants with %d LoadBalancers", o.tenants, o.loadBalancers), b.measureScale},
+		{"bursts", fmt.Sprintf("measuring bursts of %d Services", o.burst), b.measureBursts},
+		{"single,node", fmt.Sprintf("creating Services until there are %d", o.inPlace), b.fill},
+		{"single", fmt.Sprintf("measuring the creation of a single Service %d times", o.singles), b.measureSingles},
+		{"node", "measuring a node update", b.measureNode},
+		{"death", "measuring a node failure with each data plane", b.measureDeaths},
+		{scalePart, fmt.Sprintf("measuring %d simulated tenants with %d LoadBalancers", o.tenants, o.loadBalancers), b.measureScale},
 	} {
 		if o.scale != (part.of == scalePart) || !slices.ContainsFunc(strings.Split(part.of, ","), b.measures) {
 			continue
@@ -149,12 +150,12 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	if deaths := f.TakeDeaths(); len(deaths) > 0 {
-		return fmt.Errorf("programs died unasked: %v", deaths)
+		return fmt.Errorf("processes exited unexpectedly: %v", deaths)
 	}
 	return errors.Join(b.failures...)
 }
 
-// measures says that a part was asked for.
+// isSelected reports whether the flags select the named part of the benchmark.
 func (b *bench) measures(part string) bool {
 	if b.options.scale && part == scalePart {
 		return true
@@ -162,5 +163,5 @@ func (b *bench) measures(part string) bool {
 	return slices.Contains(strings.Split(b.options.parts, ","), part)
 }
 
-// say reports progress, apart from the result.
+// logf prints progress to standard error. Results go to standard output.
 func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -11,11 +11,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// measureNode takes a node out of all load balancers and puts it in again, and counts the writes.
+// measureNode counts the API writes caused by excluding a node from load balancing and by including
+// it again.
 func (b *bench) measureNode(ctx context.Context) error {
 	for _, change := range []struct{ what, value string }{
-		{"a node is excluded", `""`},
-		{"a node is back", `null`},
+		{"node excluded", `""`},
+		{"node included again", `null`},
 	} {
 		from, err := b.now()
 		if err != nil {
@@ -24,9 +25,9 @@ func (b *bench) measureNode(ctx context.Context) error {
 		node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: b.tenant.Nodes()[1].Name}}
 		patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1.LabelNodeExcludeBalancers, change.value)
 		if err := b.tenant.API.Patch(ctx, node, client.RawPatch(types.MergePatchType, patch)); err != nil {
-			return fmt.Errorf("changing a node: %w", err)
+			return fmt.Errorf("patching the node's labels: %w", err)
 		}
-		// All that follows from it: reports of drained members are written within 5 s.
+		// Wait for all resulting writes. Proxies take up to 5s to report drained targets.
 		if err := b.settle(ctx, 6*time.Second); err != nil {
 			return err
 		}
@@ -36,10 +37,10 @@ func (b *bench) measureNode(ctx context.Context) error {
 		}
 		groups := w.of("patch targetgroups ") + w.of("update targetgroups ") + w.of("create targetgroups ") + w.of("delete targetgroups ")
 		if groups == 0 {
-			return fmt.Errorf("%s, and no TargetGroup was written: nothing was measured", change.what)
+			return fmt.Errorf("invalid measurement: %s, but no TargetGroup was written", change.what)
 		}
-		b.add(fmt.Sprintf("%s at %d Services: TargetGroup writes", change.what, b.inPlace), "", float64(groups), 1, "")
-		b.add(fmt.Sprintf("%s at %d Services: all writes", change.what, b.inPlace), "", float64(w.total()), maxWritesPerChange, w.per(1))
+		b.add(fmt.Sprintf("%s, %d Services: TargetGroup writes", change.what, b.inPlace), "", float64(groups), 1, "")
+		b.add(fmt.Sprintf("%s, %d Services: total API writes", change.what, b.inPlace), "", float64(w.total()), maxWritesPerChange, w.per(1))
 	}
 	return nil
 }

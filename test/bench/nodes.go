@@ -15,13 +15,15 @@ import (
 )
 
 const (
-	// manyNodes are those of the real tenant, for a while. They are objects without kubelets: Kubernetes finds that out after 50 s.
+	// manyNodes is the number of Nodes added to the real tenant. They have no kubelets, so Kubernetes
+	// marks them as not ready after 50s.
 	manyNodes = 1000
-	// groupBound is what one TargetGroup may hold, so that a node's change is a small write.
+	// maxGroupSize bounds the targets per TargetGroup, which keeps the write for a node update small.
 	groupBound = 100
 )
 
-// measureManyNodes gives the real tenant a thousand nodes, and changes one. The tenant has no Services then.
+// measureManyNodes adds manyNodes Nodes to the real tenant and counts the writes caused by updating
+// one of them. The tenant has no Services during the measurement.
 func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err := b.deleteAll(ctx, []string{"held"}); err != nil {
 		return err
@@ -35,7 +37,7 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	before := tenant.DeepCopy()
 	tenant.Spec.TargetCIDRs = append(tenant.Spec.TargetCIDRs, wide.String())
 	if err := b.Hub.API.Patch(ctx, tenant, client.MergeFrom(before)); err != nil {
-		return fmt.Errorf("letting tenant %s have more nodes: %w", tenant.Name, err)
+		return fmt.Errorf("extending spec.targetCIDRs of tenant %s: %w", tenant.Name, err)
 	}
 	all, address := names("many", manyNodes), map[string]netip.Addr{}
 	for i, a := 0, wide.Addr().Next(); i < len(all); i, a = i+1, a.Next() {
@@ -58,7 +60,7 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	most := 0
-	err = poll.Until(waiting, 100*time.Millisecond, "all nodes in the hub", func(ctx context.Context) error {
+	err = poll.Until(waiting, 100*time.Millisecond, "all nodes to appear in the hub's TargetGroups", func(ctx context.Context) error {
 		groups, known := &v1alpha1.TargetGroupList{}, 0
 		if err := b.Hub.API.List(ctx, groups, client.InNamespace(b.tenant.Name())); err != nil {
 			return err
@@ -69,15 +71,15 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 			known, most = known+n, max(most, n)
 		}
 		if known < manyNodes {
-			return fmt.Errorf("%d are known", known)
+			return fmt.Errorf("found only %d targets", known)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	b.add(fmt.Sprintf("%d nodes: known to the hub", manyNodes), "s", time.Since(began).Seconds(), 0, "from the first one's creation")
-	b.add(fmt.Sprintf("%d nodes: targets of one TargetGroup, most", manyNodes), "", float64(most), groupBound, "")
+	b.add(fmt.Sprintf("%d nodes: time until all are synced to the hub", manyNodes), "s", time.Since(began).Seconds(), 0, "measured from the creation of the first node")
+	b.add(fmt.Sprintf("%d nodes: size of the largest TargetGroup", manyNodes), "", float64(most), groupBound, "")
 	if err := b.settle(ctx, time.Second); err != nil {
 		return err
 	}
@@ -88,7 +90,7 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: all[manyNodes/2]}}
 	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:""}}}`, v1.LabelNodeExcludeBalancers)
 	if err := b.tenant.API.Patch(ctx, node, client.RawPatch(types.MergePatchType, patch)); err != nil {
-		return fmt.Errorf("changing a node: %w", err)
+		return fmt.Errorf("patching the node's labels: %w", err)
 	}
 	if err := b.settle(ctx, 2*time.Second); err != nil {
 		return err
@@ -99,8 +101,8 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	}
 	groups := w.of("patch targetgroups ") + w.of("update targetgroups ") + w.of("create targetgroups ") + w.of("delete targetgroups ")
 	if groups == 0 {
-		return fmt.Errorf("a node was excluded, and no TargetGroup was written: nothing was measured")
+		return fmt.Errorf("invalid measurement: node excluded, but no TargetGroup was written")
 	}
-	b.add(fmt.Sprintf("a node of %d is excluded: TargetGroup writes", manyNodes), "", float64(groups), 1, w.per(1))
+	b.add(fmt.Sprintf("one of %d nodes excluded: TargetGroup writes", manyNodes), "", float64(groups), 1, w.per(1))
 	return nil
 }

@@ -14,11 +14,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// profileSeconds is how much of a measurement is profiled, from its beginning.
+// profileSeconds is the length of a CPU profile, counted from the start of a measurement.
 const profileSeconds = 20
 
-// startProfiles begins to take a CPU profile of each of our processes and of the API servers, if the user wants any. The
-// function returned waits for them.
+// startProfiles starts CPU profiles of the Fairlead processes and the API servers if -profile is
+// set. The returned function waits until the profiles are written.
 func (b *bench) startProfiles(part string) func() error {
 	if b.options.profile == "" {
 		return func() error { return nil }
@@ -50,7 +50,7 @@ func (b *bench) startProfiles(part string) func() error {
 			errs = append(errs, err)
 		})
 	}
-	// What the hub's requests waited for, its metrics say.
+	// Also save the hub API server's metrics, which show where requests waited.
 	hub := targets[b.Hub.Name()+"-apiserver"]
 	metrics := func(when string) error {
 		return keep(hub.client, hub.host+"/metrics", filepath.Join(b.options.profile, part+"-"+b.Hub.Name()+"-apiserver."+when+".metrics"))
@@ -63,7 +63,7 @@ func (b *bench) startProfiles(part string) func() error {
 	}
 }
 
-// keep writes what a URL serves to a file.
+// download saves the contents of a URL to a file.
 func keep(client *http.Client, url, file string) error {
 	req, err := http.NewRequestWithContext(context.Background(), http.MethodGet, url, nil)
 	if err != nil {

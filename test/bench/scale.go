@@ -18,21 +18,22 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Bounds of a fleet at scale.
+// Bounds and parameters of the -scale benchmark.
 const (
-	mostMemory = 300 << 20 // bytes, of the manager and of each proxy
-	mostAtRest = 0.05      // of a processor, manager, agent and proxies together
+	mostMemory = 300 << 20 // bytes, for the manager and for each proxy
+	mostAtRest = 0.05      // cores, for the manager, agent and proxies combined
 	heldOpen   = 500
-	// flat is how many times the processor time of a change in a small fleet it may cost in a large one.
+	// maxCPUGrowth bounds the CPU time of a change in a large fleet, relative to a small fleet.
 	flat = 1.5
-	// scaleSingles are made at each size: so many that a garbage collection, of which each process has one in a while, is not charged
-	// to a few.
+	// scaleSamples is the number of Services created at each fleet size. It is large enough to
+	// average out occasional garbage collections.
 	scaleSingles = 20
-	// idleFor is how long is looked at what is used while nothing happens, which is taken off what a change uses.
+	// idleSamplePeriod is how long idle CPU usage is sampled, in order to subtract it from the cost
+	// of a change.
 	idleFor = 20 * time.Second
 )
 
-// measureScale fills a hub with hollow tenants, and looks at what a change costs there, and rest, and a restart.
+// measureScale fills the hub with hollow tenants and runs the measurements selected by -parts.
 func (b *bench) measureScale(ctx context.Context) error {
 	h, err := b.newHollow(ctx)
 	if err != nil {
@@ -62,7 +63,8 @@ func (b *bench) measureScale(ctx context.Context) error {
 	return nil
 }
 
-// measureSizes fills up twice, and measures one change more at each size.
+// measureSizes fills the hub to a small size and then to its full size, and measures the cost of
+// adding a Service at each size.
 func (h *hollow) measureSizes(ctx context.Context) error {
 	var fills []*filled
 	var costs []time.Duration
@@ -87,10 +89,10 @@ func (h *hollow) measureSizes(ctx context.Context) error {
 	}
 	if len(costs) == 2 {
 		each := func(w writes) float64 { return float64(w.total()) / scaleSingles }
-		h.add(fmt.Sprintf("a change at %d: CPU of manager, agent and proxies", full), "ms", milliseconds(costs[1]), flat*milliseconds(costs[0]),
-			fmt.Sprintf("%.2g times that at %d: %.1f ms; creation, service and deletion, without what they use at rest", flat, small, milliseconds(costs[0])))
-		h.add(fmt.Sprintf("a change at %d: writes", full), "", each(written[1]), maxWritesPerChange,
-			fmt.Sprintf("at %d: %.1f; %s", small, each(written[0]), written[1].per(scaleSingles)))
+		h.add(fmt.Sprintf("new Service, %d LoadBalancers: CPU time of manager, agent and proxies", full), "ms", milliseconds(costs[1]), flat*milliseconds(costs[0]),
+			fmt.Sprintf("the bound is %.2g times the cost with %d LoadBalancers, %.1f ms; includes deletion, excludes idle usage", flat, small, milliseconds(costs[0])))
+		h.add(fmt.Sprintf("new Service, %d LoadBalancers: API writes", full), "", each(written[1]), maxWritesPerChange,
+			fmt.Sprintf("with %d LoadBalancers: %.1f; %s", small, each(written[0]), written[1].per(scaleSingles)))
 	}
 	for name, p := range h.ours() {
 		if strings.HasPrefix(name, "agent") {
@@ -100,32 +102,33 @@ func (h *hollow) measureSizes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		h.add(fmt.Sprintf("%s at %d: memory", name, full), "MB", float64(rss)/(1<<20), mostMemory>>20, "resident, after the fill")
+		h.add(fmt.Sprintf("%s, %d LoadBalancers: memory", name, full), "MB", float64(rss)/(1<<20), mostMemory>>20, "resident set size")
 	}
 	return nil
 }
 
-// addFill notes what a fill cost, beside the first one.
+// addFill records the cost of a call to fill. The first element of before, if any, determines the
+// bounds.
 func (b *bench) addFill(size int, f *filled, before []*filled) {
 	name := fmt.Sprintf("%d tenants, from %d to %d LoadBalancers", b.options.tenants, size-f.count, size)
-	b.add(name+": all are programmed", "s", f.took.Seconds(), 0, fmt.Sprintf("written under the agents' identities; no API servers of their own; CPU: %s", f.used))
+	b.add(name+": time until all are programmed", "s", f.took.Seconds(), 0, fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))
 	for what, processes := range map[string][]string{"manager": {"manager"}, "both proxies": {b.Proxies[0].Name, b.Proxies[1].Name}} {
 		bound, because := 0.0, ""
 		if len(before) > 0 {
 			first := milliseconds(before[0].each(processes...))
-			bound, because = flat*first, fmt.Sprintf("%.2g times that of the first %d: %.2f ms", flat, before[0].count, first)
+			bound, because = flat*first, fmt.Sprintf("the bound is %.2g times the mean of the first %d LoadBalancers, %.2f ms", flat, before[0].count, first)
 		}
-		b.add(name+": CPU of "+what+" for each", "ms", milliseconds(f.each(processes...)), bound, because)
+		b.add(name+": CPU time of "+what+" per LoadBalancer", "ms", milliseconds(f.each(processes...)), bound, because)
 	}
 	bound, because := 0.0, f.writes.per(f.count)
 	if len(before) > 0 {
 		first := float64(before[0].writes.total()) / float64(before[0].count)
-		bound, because = first+0.5, fmt.Sprintf("half a write more than of the first %d: %.1f; %s", before[0].count, first, because)
+		bound, because = first+0.5, fmt.Sprintf("the bound is 0.5 above the mean of the first %d LoadBalancers, %.1f; %s", before[0].count, first, because)
 	}
-	b.add(name+": writes for each", "", float64(f.writes.total())/float64(f.count), bound, because)
+	b.add(name+": API writes per LoadBalancer", "", float64(f.writes.total())/float64(f.count), bound, because)
 }
 
-// ours are the processes of the product, by name.
+// fairleadProcesses returns the manager, agent and proxy processes by name.
 func (b *bench) ours() map[string]*testkit.Process {
 	out := map[string]*testkit.Process{"manager": b.Manager.Process, "agent": b.tenant.Agent.Process}
 	for _, p := range b.Proxies {
@@ -141,7 +144,7 @@ func (b *bench) oursUsed() (sum time.Duration) {
 	return sum
 }
 
-// resident is the memory of a process, in bytes.
+// residentBytes returns the resident set size of a process.
 func resident(pid int) (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -154,10 +157,11 @@ func resident(pid int) (int64, error) {
 			return kilobytes << 10, err
 		}
 	}
-	return 0, fmt.Errorf("process %d has no VmRSS: it has ended", pid)
+	return 0, fmt.Errorf("process %d has exited: its status has no VmRSS", pid)
 }
 
-// scaleSingles creates one Service more, some times, and returns what one cost our processes.
+// measureSinglesAtScale creates and deletes scaleSamples Services, one at a time. It returns
+// Fairlead's mean CPU time per Service and the API writes for all of them.
 func (b *bench) scaleSingles(ctx context.Context, size int) (cpu time.Duration, counted writes, err error) {
 	var echoes, answers []time.Duration
 	counted = writes{}
@@ -186,12 +190,12 @@ func (b *bench) scaleSingles(ctx context.Context, size int) (cpu time.Duration, 
 		return 0, nil, err
 	}
 	echo := quantile(echoes, 0.5)
-	b.add(fmt.Sprintf("one more at %d: answers through each proxy, median of %d", size, scaleSingles), "ms", milliseconds(quantile(answers, 0.5)),
-		2*milliseconds(echo)+50, fmt.Sprintf("twice the echo's median %.1f ms + 50 ms", milliseconds(echo)))
+	b.add(fmt.Sprintf("new Service, %d LoadBalancers: time until reachable through every proxy, median of %d", size, scaleSingles), "ms", milliseconds(quantile(answers, 0.5)),
+		2*milliseconds(echo)+50, fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(echo)))
 	return cpu / scaleSingles, counted, nil
 }
 
-// measureRest lets everything be for a while.
+// measureIdle measures CPU usage and API writes while nothing changes.
 func (b *bench) measureRest(ctx context.Context) error {
 	if err := b.settle(ctx, 10*time.Second); err != nil {
 		return err
@@ -200,7 +204,7 @@ func (b *bench) measureRest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	say("       at rest for %s", b.options.rest)
+	say("       measuring idle usage for %s", b.options.rest)
 	done, before := b.startProfiles("rest"), b.cpuNow()
 	share, err := b.idle(ctx, b.options.rest)
 	if err := errors.Join(err, done()); err != nil {
@@ -211,36 +215,37 @@ func (b *bench) measureRest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	name := fmt.Sprintf("at rest at %d", b.options.loadBalancers)
-	b.record(figure{name + ": writes but of Leases", float64(w.total()), 0, "", "none may be; " + w.per(1), w.total() == 0})
-	b.add(name+": manager, agent and proxies", "of a processor", share, mostAtRest, fmt.Sprintf("CPU seconds in %s: %s", b.options.rest, all))
+	name := fmt.Sprintf("idle, %d LoadBalancers", b.options.loadBalancers)
+	b.record(figure{name + ": API writes excluding Leases", float64(w.total()), 0, "", "must be 0; " + w.per(1), w.total() == 0})
+	b.add(name+": CPU usage of manager, agent and proxies", "cores", share, mostAtRest, fmt.Sprintf("CPU seconds in %s: %s", b.options.rest, all))
 	return nil
 }
 
-// idle returns which share of a processor manager, agent and proxies use while nothing happens for that long.
+// sampleCPUUsage sleeps for d and returns the mean CPU usage of the Fairlead processes, in cores.
 func (b *bench) idle(ctx context.Context, d time.Duration) (float64, error) {
 	began, before := time.Now(), b.oursUsed()
 	select {
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
-	case <-time.After(d): // What is measured is a time in which nothing happens.
+	case <-time.After(d):
 	}
 	return (b.oursUsed() - before).Seconds() / time.Since(began).Seconds(), nil
 }
 
-// boot is that of a proxy that serves.
+// instanceID returns the instance ID of a proxy, or an error if the proxy is not serving.
 func (b *bench) boot(ctx context.Context, name string) (string, error) {
 	o := &v1alpha1.Proxy{}
 	if err := b.Hub.API.Get(ctx, client.ObjectKey{Name: name}, o); err != nil {
 		return "", err
 	}
 	if o.Status.Phase != v1alpha1.ProxyServing {
-		return "", fmt.Errorf("its phase is %q", o.Status.Phase)
+		return "", fmt.Errorf("proxy is in phase %q, want Serving", o.Status.Phase)
 	}
 	return o.Status.Boot, nil
 }
 
-// measureRestarts hands over with connections open, and starts a proxy from nothing.
+// measureRestarts measures a hot restart of one proxy with open connections, and a cold start of
+// the other proxy.
 func (h *hollow) measureRestarts(ctx context.Context) error {
 	if _, err := h.serveAll(ctx, []string{"held"}, 1); err != nil {
 		return err
@@ -265,26 +270,26 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 	if err := proxy.HandOver(filepath.Join(filepath.Dir(h.Dir), "fairlead")); err != nil {
 		return err
 	}
-	err = poll.Until(ctx, 20*time.Millisecond, proxy.Name+" to be another process", func(ctx context.Context) error {
+	err = poll.Until(ctx, 20*time.Millisecond, proxy.Name+" to complete its hot restart", func(ctx context.Context) error {
 		now, err := h.boot(ctx, proxy.Name)
 		if err == nil && now == before {
-			err = fmt.Errorf("its boot is still %s", now)
+			err = fmt.Errorf("instance ID is still %s", now)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	h.add(fmt.Sprintf("%s hands over at %d: the next process serves", proxy.Name, h.options.loadBalancers), "s", time.Since(began).Seconds(), 0, "")
+	h.add(fmt.Sprintf("hot restart of %s, %d LoadBalancers: time until the new process is serving", proxy.Name, h.options.loadBalancers), "s", time.Since(began).Seconds(), 0, "")
 	if err := h.settle(ctx, 3*time.Second); err != nil {
 		return err
 	}
 	lost := held.Lost()
-	because := "none may be"
+	because := "must be 0"
 	if len(lost) > 0 {
-		because += "; first " + lost[0]
+		because += "; first lost connection: " + lost[0]
 	}
-	h.record(figure{fmt.Sprintf("a planned restart at %d: connections lost of %d open", h.options.loadBalancers, heldOpen), float64(len(lost)), 0, "", because, len(lost) == 0})
+	h.record(figure{fmt.Sprintf("hot restart, %d LoadBalancers: connections lost out of %d", h.options.loadBalancers, heldOpen), float64(len(lost)), 0, "", because, len(lost) == 0})
 
 	served, err := h.someServed(ctx)
 	if err != nil {
@@ -303,6 +308,6 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 			return err
 		}
 	}
-	h.add(fmt.Sprintf("%s starts anew at %d: it accepts connections again", proxy.Name, h.options.loadBalancers), "s", time.Since(began).Seconds(), 0, "first, last and one in the middle")
+	h.add(fmt.Sprintf("cold start of %s, %d LoadBalancers: time until it accepts connections", proxy.Name, h.options.loadBalancers), "s", time.Since(began).Seconds(), 0, "sampled on three LoadBalancers")
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// measureSingles creates one Service more, again and again, each beside an echo:
-// a Service that nobody serves, created and seen in a watch.
+// measureSingles repeatedly measures the creation of a single Service. Before each one, it measures
+// the API server's own latency as a baseline.
 func (b *bench) measureSingles(ctx context.Context) error {
 	echoes, answers, statuses := []time.Duration{}, []time.Duration{}, []time.Duration{}
 	counted, most := writes{}, writes{}
@@ -35,17 +35,18 @@ func (b *bench) measureSingles(ctx context.Context) error {
 	n := b.options.singles
 	echo := quantile(echoes, 0.5)
 	bound := 2*milliseconds(echo) + 50
-	b.add(fmt.Sprintf("one more at %d: answers through each proxy, median of %d", b.inPlace, n), "ms", milliseconds(quantile(answers, 0.5)), bound,
-		fmt.Sprintf("twice the echo's median %.1f ms + 50 ms", milliseconds(echo)))
-	b.add("one more: answers, 90th percentile", "ms", milliseconds(quantile(answers, 0.9)), 0, fmt.Sprintf("the echo's is %.1f ms", milliseconds(quantile(echoes, 0.9))))
-	b.add("one more: address in its status, median", "ms", milliseconds(quantile(statuses, 0.5)), 0, "")
-	b.add("one more: address in its status, 90th percentile", "ms", milliseconds(quantile(statuses, 0.9)), 0, "")
-	b.add("one more: writes, mean", "", float64(counted.total())/float64(n), maxWritesPerChange, counted.per(n))
-	b.add("one more: writes, most", "", float64(most.total()), maxWritesPerChange, most.per(1))
+	b.add(fmt.Sprintf("new Service, %d existing: time until reachable through every proxy, median of %d", b.inPlace, n), "ms", milliseconds(quantile(answers, 0.5)), bound,
+		fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(echo)))
+	b.add("new Service: time until reachable, 90th percentile", "ms", milliseconds(quantile(answers, 0.9)), 0, fmt.Sprintf("create-to-watch latency: %.1f ms", milliseconds(quantile(echoes, 0.9))))
+	b.add("new Service: time until its status has an address, median", "ms", milliseconds(quantile(statuses, 0.5)), 0, "")
+	b.add("new Service: time until its status has an address, 90th percentile", "ms", milliseconds(quantile(statuses, 0.9)), 0, "")
+	b.add("new Service: API writes, mean", "", float64(counted.total())/float64(n), maxWritesPerChange, counted.per(n))
+	b.add("new Service: API writes, maximum", "", float64(most.total()), maxWritesPerChange, most.per(1))
 	return nil
 }
 
-// echo returns how long after the call a created Service is seen.
+// measureWatchLatency creates a Service that Fairlead ignores and returns the time until a watch
+// delivers it.
 func (b *bench) echo(ctx context.Context, name string) (time.Duration, error) {
 	began := time.Now()
 	if err := b.tenant.API.Create(ctx, service(name, otherClass)); err != nil {
@@ -58,14 +59,14 @@ func (b *bench) echo(ctx context.Context, name string) (time.Duration, error) {
 	return m.at.Sub(began), b.deleteAll(ctx, []string{name})
 }
 
-// one is what one Service more took.
+// singleResult holds the latencies and API writes of one new Service.
 type one struct {
 	answered, published time.Duration
 	writes              writes
 }
 
-// single creates a Service and asks its address, as soon as the ledger names it, until
-// each proxy answers. The writes are those until it is published.
+// measureSingle creates a Service, waits until it is reachable through every proxy and has an
+// address in its status, and deletes it. Writes caused by the deletion are not counted.
 func (b *bench) single(ctx context.Context, name string) (one, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -89,7 +90,7 @@ func (b *bench) single(ctx context.Context, name string) (one, error) {
 	if err != nil {
 		return one{}, err
 	}
-	// The event, and what else is a consequence.
+	// Wait for trailing writes, such as the Event.
 	if err := b.settle(ctx, 300*time.Millisecond); err != nil {
 		return one{}, err
 	}
@@ -100,6 +101,7 @@ func (b *bench) single(ctx context.Context, name string) (one, error) {
 	if err := b.deleteAll(ctx, []string{name}); err != nil {
 		return one{}, err
 	}
-	// What counts Services is written late, and would be counted with the next one.
+	// Counts in status fields are updated with a delay. Wait for those writes so that they are not
+	// attributed to the next Service.
 	return one{answered.Sub(began), p.at.Sub(began), w}, b.settle(ctx, 1200*time.Millisecond)
 }

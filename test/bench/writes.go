@@ -13,7 +13,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// writes counts write requests by what they wrote, over all API servers.
+// writes counts the write requests to all API servers. Keys have the form "<verb> <resource> by
+// <user>".
 type writes map[string]int
 
 func (w writes) total() (n int) {
@@ -23,7 +24,7 @@ func (w writes) total() (n int) {
 	return n
 }
 
-// of counts those whose description starts so.
+// withPrefix returns the sum of the counts whose key starts with prefix.
 func (w writes) of(prefix string) (n int) {
 	for k, c := range w {
 		if strings.HasPrefix(k, prefix) {
@@ -33,7 +34,7 @@ func (w writes) of(prefix string) (n int) {
 	return n
 }
 
-// per describes the counts, divided.
+// formatPer lists the counts in descending order, each divided by n.
 func (w writes) per(n int) string {
 	keys := slices.SortedFunc(maps.Keys(w), func(a, b string) int { return cmp.Or(w[b]-w[a], strings.Compare(a, b)) })
 	parts := []string{}
@@ -43,7 +44,7 @@ func (w writes) per(n int) string {
 	return strings.Join(parts, ", ")
 }
 
-// offsets are places in the audit logs.
+// offsets holds a position in the audit log of each API server.
 type offsets []int64
 
 func (b *bench) planes() []*testkit.ControlPlane {
@@ -54,14 +55,14 @@ func (b *bench) planes() []*testkit.ControlPlane {
 	return planes
 }
 
-// now is the present end of the audit logs.
+// auditOffsets returns the current end of each audit log.
 func (b *bench) now() (offsets, error) {
 	_, end, err := b.writesSince(make(offsets, len(b.planes())))
 	return end, err
 }
 
-// writesSince counts our identities' writes since an earlier place, failed ones included. Leases are
-// left out: they are written at rest too.
+// writesSince counts Fairlead's write requests after the given offsets, including failed ones. It
+// ignores Leases, which are renewed even when nothing changes.
 func (b *bench) writesSince(from offsets) (writes, offsets, error) {
 	w, end := writes{}, make(offsets, len(from))
 	for i, p := range b.planes() {
@@ -71,7 +72,7 @@ func (b *bench) writesSince(from offsets) (writes, offsets, error) {
 		}
 		end[i] = next
 		for _, l := range lines {
-			// All of ours are ServiceAccounts; what plays Kubernetes has certificates.
+			// Fairlead uses ServiceAccounts, whereas the Kubernetes components use client certificates.
 			if !strings.HasPrefix(l.User, "system:serviceaccount:") || l.Resource == "leases" {
 				continue
 			}
@@ -85,7 +86,7 @@ func (b *bench) writesSince(from offsets) (writes, offsets, error) {
 	return w, end, nil
 }
 
-// settle waits until our identities have written nothing for that long.
+// settle waits until Fairlead has made no API writes for the duration quiet.
 func (b *bench) settle(ctx context.Context, quiet time.Duration) error {
 	from, err := b.now()
 	if err != nil {
@@ -94,7 +95,7 @@ func (b *bench) settle(ctx context.Context, quiet time.Duration) error {
 	last := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return poll.Until(ctx, 100*time.Millisecond, "quiet", func(context.Context) error {
+	return poll.Until(ctx, 100*time.Millisecond, "API writes to stop", func(context.Context) error {
 		w, end, err := b.writesSince(from)
 		if err != nil {
 			return err

@@ -2,10 +2,11 @@
 
 package differential_test
 
-// What hollow nodes do otherwise than kube-proxy, and why. hack/kube/hollow/doc.go says it to who uses them.
+// Known differences between hollow nodes and kube-proxy. Keep them in sync with
+// hack/kube/hollow/doc.go.
 const (
-	onlyElsewhere = "Local, and only other nodes have endpoints: kube-proxy drops packets, which needs root; a closed socket refuses"
-	nobodyListens = "a hollow node accepts a connection before it looks for the Pod; kube-proxy has the Pod's kernel refuse it"
-	clientSeen    = "a hollow node hands the client's own connection to the Pod; kube-proxy puts the node's address in its place, so that answers come back by it"
-	rulesStay     = "a hollow node closes its ports when its Node is deleted; of kube-proxy, which ends, the rules stay"
+	onlyElsewhere = "with externalTrafficPolicy Local and only remote endpoints, kube-proxy drops packets; a hollow node refuses the connection, because dropping requires root"
+	nobodyListens = "if the target port is closed, the connection is refused with kube-proxy; a hollow node accepts it before looking up the Pod"
+	clientSeen    = "kube-proxy masquerades the client's address; a hollow node passes the original connection to the Pod"
+	rulesStay     = "when a Node is deleted, kube-proxy exits and leaves its rules in place; a hollow node closes its ports"
 )

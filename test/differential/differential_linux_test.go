@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// judge is an error unless all worlds answer a question as they should, within that time.
+// verify polls until a check has the expected result in every environment. It returns an error on
+// timeout.
 func (s *site) judge(ctx context.Context, q question, within time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -44,7 +45,7 @@ func (s *site) judge(ctx context.Context, q question, within time.Duration) erro
 				want = q.hollow
 			}
 			if seen[i] != want && !(strings.HasSuffix(want, " ") && strings.HasPrefix(seen[i], want)) {
-				errs = append(errs, fmt.Errorf("%s: %s, want %s", w.name, seen[i], want))
+				errs = append(errs, fmt.Errorf("%s: got %s, want %s", w.name, seen[i], want))
 			}
 			if q.hollow == "" && seen[i] != seen[0] {
 				errs = append(errs, fmt.Errorf("%s and %s differ: %s", s.worlds[0].name, w.name, seen[i]))
@@ -61,10 +62,11 @@ func TestHollowNodesAreSeenAsKubeProxyIs(t *testing.T) {
 	for _, e := range examples() {
 		t.Run(e.name, func(t *testing.T) { s.play(t, e) })
 	}
-	t.Run("a node's health", func(t *testing.T) { s.playNode(t, proxies[1]) })
+	t.Run("node health", func(t *testing.T) { s.playNode(t, proxies[1]) })
 }
 
-// playNode is what kube-proxy says of its node, as the node leaves. Nothing comes after it.
+// testNodeRemoval checks the health endpoint of node-2 while the node is cordoned, tainted and
+// deleted. It must run last, because it does not restore the node.
 func (s *site) playNode(t *testing.T, proxy *testkit.Process) {
 	const healthz = 10256
 	ask := func(all ...question) {
@@ -106,6 +108,6 @@ func (s *site) playNode(t *testing.T, proxy *testkit.Process) {
 	select {
 	case <-proxy.Done():
 	case <-ctx.Done():
-		t.Error("kube-proxy of a Node that is deleted runs on")
+		t.Error("kube-proxy is still running after its Node was deleted")
 	}
 }

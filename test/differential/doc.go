@@ -1,19 +1,20 @@
-// Package differential holds hollow nodes, and the class `service`, to the real
+// Package differential tests hollow (simulated) nodes and the Service backend against the real
 // kube-proxy.
 //
-// The first test serves one set of Services and EndpointSlices twice, at the same
-// addresses in separate networks, and asks both the same:
+// TestHollowNodesMatchKubeProxy serves one set of Services and EndpointSlices twice, at the same
+// addresses in separate networks, and compares the responses:
 //
-//	                 ┌─▶ hollow nodes of one namespace ◀────────────── client
+//	                 ┌─▶ hollow nodes in one namespace ◀────────────── client
 //	one API server ──┤
 //	                 └─▶ kube-proxy node-1, node-2 ── their Pods ◀──── client
 //
-// What may differ is named in differences_linux_test.go, with why. The second test
-// has a hub and a tenant cluster whose nodes are kube-proxy's own, and MetalLB's
-// controller in the hub, and judges the traffic from a client to addresses of MetalLB,
-// and from a Pod of the hub's to ClusterIPs, in both families:
+// The known differences are listed in differences_linux_test.go.
 //
-//	client, Pod of the hub's ──▶ hub-1 (kube-proxy) ──▶ node-1, node-2 (kube-proxy) ──▶ Pods
+// TestClassServiceBetweenRealKubeProxies runs kube-proxy in a hub and a tenant cluster, and the
+// MetalLB controller in the hub. It checks IPv4 and IPv6 traffic from an external client to MetalLB
+// addresses, and from a hub Pod to ClusterIPs:
 //
-// All of it needs root, nft, bin/kube and bin/metallb.
+//	client or hub Pod ──▶ hub-1 (kube-proxy) ──▶ node-1, node-2 (kube-proxy) ──▶ Pods
+//
+// The tests require root, nft, bin/kube and bin/metallb.
 package differential

@@ -15,18 +15,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// example is a Service, and what is to be seen of it at nodes' ports.
+// scenario describes a Service and the expected behavior of its node ports.
 type example struct {
 	name  string
-	spec  corev1.ServiceSpec // without type: LoadBalancer
+	spec  corev1.ServiceSpec // run sets the type to LoadBalancer
 	steps []step
 }
 
-// step is a change, and what is to be seen then, in both worlds.
+// step is a change to a Service or its endpoints, followed by checks in every environment.
 type step struct {
-	// endpoints of the Service from now on, see site.slice; nil: as they are.
+	// endpoints replaces the Service's endpoints unless it is nil. See fixture.endpointSlice for the
+	// format.
 	endpoints []string
-	// change of the Service; nil: none.
+	// change modifies the Service. It may be nil.
 	change func(*corev1.ServiceSpec)
 	ask    []question
 }
@@ -35,16 +36,16 @@ type question struct {
 	node int
 	port int
 	how  how
-	// want is what is seen; of health, how it begins.
+	// want is the expected result of the probe. If it ends with a space, it is matched as a prefix.
 	want string
-	// six asks the node's IPv6 address.
+	// ipv6 selects the node's IPv6 address.
 	six bool
-	// hollow, if not empty, is what is seen at hollow nodes instead, and because says why: one of the known differences.
+	// wantHollow, if set, overrides want for hollow nodes. reason is the known difference that
+	// explains it.
 	hollow  string
 	because string
 }
 
-// On a node, a question.
 func tcpAt(node, port int, want string) question {
 	return question{node: node, port: port, how: tcp, want: want}
 }
@@ -55,7 +56,7 @@ func healthAt(node, port int, want string) question {
 	return question{node: node, port: port, how: health, want: want}
 }
 
-// but says that hollow nodes differ.
+// exceptHollow returns a copy of the check that expects a different result from hollow nodes.
 func (q question) but(hollow, because string) question {
 	q.hollow, q.because = hollow, because
 	return q
@@ -75,7 +76,7 @@ func one(nodePort int) []corev1.ServicePort {
 	return []corev1.ServicePort{tcpPort(80, httpPort, nodePort)}
 }
 
-// local is a Service of policy Local.
+// localSpec returns a Service spec with externalTrafficPolicy Local.
 func local(nodePort, check int) corev1.ServiceSpec {
 	return corev1.ServiceSpec{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal, HealthCheckNodePort: int32(check), Ports: one(nodePort)}
 }
@@ -94,7 +95,7 @@ const (
 	timeout  = "(timeout)"
 )
 
-// both asks the same of both nodes.
+// onBothNodes returns the same check for node-1 and node-2.
 func both(f func(node, port int, want string) question, port int, want string) []question {
 	return []question{f(1, port, want), f(2, port, want)}
 }
@@ -113,7 +114,7 @@ func examples() []example {
 			{endpoints: []string{"b2"}, ask: both(tcpAt, 30001, "b2")},
 			{change: func(s *corev1.ServiceSpec) { s.Ports[0].NodePort = 30002 }, ask: []question{tcpAt(1, 30001, refused), tcpAt(1, 30002, "b2")}},
 		}},
-		{name: "several ports, TCP and UDP on one number", spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{
+		{name: "multiple ports, TCP and UDP on the same port", spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{
 			tcpPort(80, httpPort, 30010), tcpPort(53, httpPort, 30011), udpPort(53, dnsPort, 30011),
 		}}, steps: []step{
 			{ask: both(udpAt, 30011, refused)},
@@ -126,10 +127,10 @@ func examples() []example {
 		}}, steps: []step{
 			{ask: []question{{node: 1, port: 30020, how: ports, want: "a1:8081 a2:8081 b1:8082 b2:8082"}, {node: 2, port: 30020, how: ports, want: "a1:8081 a2:8081 b1:8082 b2:8082"}}},
 		}},
-		{name: "a target port on which nobody listens", spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{tcpPort(80, 9999, 30025)}}, steps: []step{
+		{name: "closed target port", spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{tcpPort(80, 9999, 30025)}}, steps: []step{
 			{endpoints: []string{"a1"}, ask: []question{tcpAt(1, 30025, refused).but("(reset)", nobodyListens)}},
 		}},
-		{name: "policy Local", spec: local(30030, 30130), steps: []step{
+		{name: "externalTrafficPolicy Local", spec: local(30030, 30130), steps: []step{
 			{ask: append(both(tcpAt, 30030, refused), both(healthAt, 30130, "503 weight 0 ")...)},
 			{endpoints: allPods, ask: []question{
 				tcpAt(1, 30030, "a1 a2"), tcpAt(2, 30030, "b1 b2"), healthAt(1, 30130, "200 weight 2 "), healthAt(2, 30130, "200 weight 2 "),
@@ -144,13 +145,13 @@ func examples() []example {
 			{endpoints: []string{"a1 terminating", "a2", "b1"}, ask: []question{tcpAt(1, 30030, "a2"), healthAt(1, 30130, "200 weight 1 ")}},
 			{endpoints: []string{"b1"}, ask: []question{tcpAt(1, 30030, timeout).but(refused, onlyElsewhere), healthAt(1, 30130, "503 weight 0 "), tcpAt(2, 30030, "b1")}},
 		}},
-		{name: "policy changes", spec: local(30040, 30140), steps: []step{
+		{name: "externalTrafficPolicy changes", spec: local(30040, 30140), steps: []step{
 			{endpoints: []string{"a1", "a2", "b1"}, ask: []question{tcpAt(1, 30040, "a1 a2"), tcpAt(2, 30040, "b1"), healthAt(2, 30140, "200 weight 1 ")}},
 			{change: func(s *corev1.ServiceSpec) {
 				s.ExternalTrafficPolicy, s.HealthCheckNodePort = corev1.ServiceExternalTrafficPolicyCluster, 0
 			}, ask: append(both(tcpAt, 30040, "a1 a2 b1"), both(healthAt, 30140, refused)...)},
 		}},
-		{name: "all terminate, some serve", spec: corev1.ServiceSpec{Ports: one(30050)}, steps: []step{
+		{name: "terminating endpoints", spec: corev1.ServiceSpec{Ports: one(30050)}, steps: []step{
 			{endpoints: []string{"a1 terminating", "b1 terminating", "b2 gone"}, ask: both(tcpAt, 30050, "a1 b1")},
 			{endpoints: []string{"a1 terminating", "b1 terminating", "b2"}, ask: both(tcpAt, 30050, "b2")},
 			{endpoints: []string{"a1 unready", "b1 gone"}, ask: both(tcpAt, 30050, refused)},
@@ -159,10 +160,10 @@ func examples() []example {
 			{endpoints: allPods, ask: []question{{node: 1, port: 30060, how: stays, want: "one Pod"}, {node: 2, port: 30060, how: stays, want: "one Pod"}}},
 			{endpoints: []string{"a2"}, ask: both(tcpAt, 30060, "a2")},
 		}},
-		{name: "affinity that runs out", spec: sticky(30070, 1), steps: []step{
+		{name: "affinity expires", spec: sticky(30070, 1), steps: []step{
 			{endpoints: allPods, ask: []question{{node: 1, port: 30070, how: moves, want: "moved"}}},
 		}},
-		{name: "source ranges, which node ports don't keep", spec: corev1.ServiceSpec{Ports: one(30080), LoadBalancerSourceRanges: []string{"192.0.2.0/24"}}, steps: []step{
+		{name: "node ports ignore source ranges", spec: corev1.ServiceSpec{Ports: one(30080), LoadBalancerSourceRanges: []string{"192.0.2.0/24"}}, steps: []step{
 			{endpoints: []string{"a1"}, ask: both(tcpAt, 30080, "a1")},
 		}},
 		{name: "no node ports", spec: corev1.ServiceSpec{AllocateLoadBalancerNodePorts: &no, Ports: one(0)}, steps: []step{
@@ -173,19 +174,20 @@ func examples() []example {
 			{endpoints: allPods, ask: []question{tcpAt(1, 30090, "a1 a2"), tcpAt(2, 30090, "b1 b2")}},
 			{endpoints: []string{"a1", "a2"}, ask: both(tcpAt, 30090, "a1 a2")},
 		}},
-		{name: "two families", spec: corev1.ServiceSpec{IPFamilyPolicy: &prefer, Ports: []corev1.ServicePort{tcpPort(80, httpPort, 30095), udpPort(53, dnsPort, 30096)}}, steps: []step{
+		{name: "dual-stack", spec: corev1.ServiceSpec{IPFamilyPolicy: &prefer, Ports: []corev1.ServicePort{tcpPort(80, httpPort, 30095), udpPort(53, dnsPort, 30096)}}, steps: []step{
 			{ask: []question{tcpAt(1, 30095, refused), tcpAt(1, 30095, refused).of6()}},
 			{endpoints: []string{"a1", "b1"}, ask: []question{
 				tcpAt(1, 30095, "a1 b1"), tcpAt(1, 30095, "a1 b1").of6(), tcpAt(2, 30095, "a1 b1").of6(), udpAt(2, 30096, "a1 b1").of6(),
 			}},
 		}},
-		{name: "one family", spec: corev1.ServiceSpec{Ports: one(30098)}, steps: []step{
+		{name: "single-stack", spec: corev1.ServiceSpec{Ports: one(30098)}, steps: []step{
 			{endpoints: allPods, ask: []question{tcpAt(1, 30098, everyPod), tcpAt(1, 30098, refused).of6()}},
 		}},
 	}
 }
 
-// stays is whether one Pod answers a client each time.
+// probeAffinity returns "one Pod" if the same Pod responds to all requests, and the result of
+// probeTCP otherwise.
 func stays(ctx context.Context, w *world, to netip.AddrPort) string {
 	switch who := tcp(ctx, w, to); who {
 	case "a1", "a2", "b1", "b2":
@@ -195,7 +197,8 @@ func stays(ctx context.Context, w *world, to netip.AddrPort) string {
 	}
 }
 
-// moves is whether another Pod answers one day, when the client was away for longer than its second each time.
+// probeAffinityExpiry returns "moved" if a different Pod eventually responds when the client pauses
+// for longer than the one-second affinity timeout.
 func moves(ctx context.Context, w *world, to netip.AddrPort) string {
 	first := tcp(ctx, w, to)
 	away := time.NewTicker(1500 * time.Millisecond)
@@ -213,7 +216,7 @@ func moves(ctx context.Context, w *world, to netip.AddrPort) string {
 	return first
 }
 
-// play has both worlds serve an example, and asks them.
+// run creates the scenario's Service and runs its steps against every environment.
 func (s *site) play(t *testing.T, e example) {
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", GenerateName: "example-"}, Spec: e.spec}
 	service.Spec.Type = corev1.ServiceTypeLoadBalancer

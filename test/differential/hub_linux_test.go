@@ -25,17 +25,16 @@ const (
 	metricsPort = 9400
 )
 
-// Prefixes, IPv4's and IPv6's.
+// Each list has an IPv4 prefix followed by an IPv6 prefix.
 var (
-	// served is what MetalLB gives addresses of.
+	// metalLBCIDRs are the ranges from which MetalLB allocates addresses.
 	served = []netip.Prefix{netip.MustParsePrefix("10.70.0.0/24"), netip.MustParsePrefix("fd00:70::/120")}
-	// clusterIPs are the hub's.
-	clusterIPs = []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:10:96::/112")}
-	// hubPodCIDRs are where the hub's Pods are.
+	// clusterIPs are the hub's Service CIDRs.
+	clusterIPs  = []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:10:96::/112")}
 	hubPodCIDRs = []netip.Prefix{netip.MustParsePrefix("10.245.0.0/16"), netip.MustParsePrefix("fd00:10:245::/48")}
 )
 
-// cluster is a control plane, and a client that may do everything.
+// cluster is a control plane with an administrator's client.
 type cluster struct {
 	t testing.TB
 	*kubetest.Cluster
@@ -43,12 +42,12 @@ type cluster struct {
 
 func startCluster(t testing.TB, name string) *cluster {
 	t.Helper()
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 	o := testkit.Options{Name: name, DualStack: true, ControllerFlags: []string{"--node-monitor-grace-period=1h"}}
 	return &cluster{t: t, Cluster: kubetest.StartCluster(t, o)}
 }
 
-// node registers the host of a number as its kubelet would.
+// registerNode creates a ready Node for the host with the given number, as its kubelet would.
 func (c *cluster) node(name string, number int) {
 	c.t.Helper()
 	c.Ensure(c.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{
@@ -68,7 +67,8 @@ func (c *cluster) metrics() string {
 	return netip.AddrPortFrom(c.Address(200), metricsPort).String()
 }
 
-// startFairlead starts a manager in the hub and an agent in the tenant's cluster, each with its own rights.
+// startFairlead starts a manager in the hub and an agent in the tenant cluster, each with its own
+// ServiceAccount.
 func startFairlead(t testing.TB, hub, tenant *cluster) {
 	t.Helper()
 	program := kubetest.Build(t, "cmd/fairlead")
@@ -85,7 +85,8 @@ func startFairlead(t testing.TB, hub, tenant *cluster) {
 		"--kubeconfig=" + tenant.KubeconfigFor(tenant.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=" + tenant.metrics()}})
 }
 
-// startMetalLB starts its controller on a host of its own: it listens on all interfaces.
+// startMetalLB starts the MetalLB controller. It gets its own network namespace because it listens
+// on all interfaces.
 func startMetalLB(t testing.TB, n *network, hub *cluster) {
 	t.Helper()
 	const namespace, pod = "metallb-system", "controller"
@@ -101,7 +102,7 @@ func startMetalLB(t testing.TB, n *network, hub *cluster) {
 		hub.createText(string(text))
 	}
 	hub.Ensure(hub.t, kubetest.Namespace(namespace))
-	// It writes its status for the Pod that it runs in.
+	// The controller needs its own Pod object in order to write its status.
 	hub.Ensure(hub.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: pod}, Spec: corev1.PodSpec{
 		NodeName: "hub-1", Containers: []corev1.Container{{Name: "controller", Image: "any"}},
 	}})

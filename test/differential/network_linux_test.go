@@ -13,10 +13,12 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// Pods of node n, counted from 1, are in 10.244.n.0/24 and fd00:10:244:n::/64, as hollow nodes have them.
+// podCIDRs contain all Pod addresses. Node n, starting at 1, uses 10.244.n.0/24 and
+// fd00:10:244:n::/64, the same ranges as a hollow node.
 var podCIDRs = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:10:244::/48")}
 
-// network is hosts on one switch. Host number n is 10.20.0.n and fd00:20::n.
+// network is a set of hosts on one bridge. Host number n has the addresses 10.20.0.n and
+// fd00:20::n.
 type network struct {
 	t testing.TB
 	*netns.Network
@@ -33,7 +35,7 @@ func newNetwork(t testing.TB) *network {
 	return n
 }
 
-// whole fails the test if the network could not be made.
+// mustSucceed fails the test if any earlier operation on the network failed.
 func (n *network) whole() {
 	n.t.Helper()
 	if err := n.Err(); err != nil {
@@ -41,7 +43,7 @@ func (n *network) whole() {
 	}
 }
 
-// host makes a host of these numbers.
+// addHost creates a host that has the addresses of the given host numbers.
 func (n *network) host(name string, numbers ...int) *netns.Namespace {
 	ns := n.Namespace(name)
 	n.fabric.Link(name, ns, "eth0")
@@ -55,21 +57,21 @@ func (n *network) host(name string, numbers ...int) *netns.Namespace {
 func address(number int) string  { return fmt.Sprintf("10.20.0.%d", number) }
 func address6(number int) string { return fmt.Sprintf("fd00:20::%d", number) }
 
-// Numbers of hosts.
+// Host numbers, which are the last part of a host's addresses.
 const (
 	clientHost  = 100
 	gatewayHost = 200 // node hub-1
 )
 
-// node is the number of the host that is node n, counted from 1.
+// nodeHost returns the host number of node n, starting at 1.
 func node(n int) int { return 10 + n }
 
-// machine is a node with a place for its Pods behind it.
+// machine holds the network namespaces of a node and of its Pods.
 type machine struct {
 	host, pods *netns.Namespace
 }
 
-// machines makes node-1 to node-N.
+// addMachines creates node-1 through node-<count>, with routes between their Pods.
 func (n *network) machines(count int) []machine {
 	n.t.Helper()
 	all := []machine{}
@@ -93,7 +95,7 @@ func (n *network) machines(count int) []machine {
 			m.host.Route(pods4, address(node(other)))
 			m.host.Route(pods6, address6(node(other)))
 		}
-		m.pods.Set("ipv6/ip_nonlocal_bind", "1") // addresses of a prefix that is local can be bound then, as those of IPv4 can
+		m.pods.Set("ipv6/ip_nonlocal_bind", "1") // IPv6 needs this to bind to addresses of a local route.
 		forward(m.host)
 		all = append(all, m)
 	}
@@ -106,7 +108,8 @@ func forward(ns *netns.Namespace) {
 	ns.Set("ipv6/conf/all/forwarding", "1")
 }
 
-// reaches lets processes of a namespace reach a control plane, which is on this host's loopback, at its own address.
+// exposeAPIServer makes an API server that listens on the test's loopback interface reachable at
+// the same address inside ns.
 func (n *network) reaches(ns *netns.Namespace, c *testkit.ControlPlane) {
 	n.t.Helper()
 	l, err := ns.Listen("tcp", c.APIServerAddress().String())
@@ -118,14 +121,14 @@ func (n *network) reaches(ns *netns.Namespace, c *testkit.ControlPlane) {
 		for {
 			here, err := l.Accept()
 			if err != nil {
-				return // closed
+				return // The listener was closed.
 			}
 			go relay(here, c.APIServerAddress())
 		}
 	}()
 }
 
-// relay passes a connection on; where one side ends, so does the other.
+// relay proxies a connection to an address until either side closes it.
 func relay(here net.Conn, to netip.AddrPort) {
 	defer here.Close()
 	there, err := net.Dial("tcp", to.String())
@@ -139,7 +142,6 @@ func relay(here net.Conn, to netip.AddrPort) {
 	_, _ = io.Copy(here, there)
 }
 
-// at is a port of an address.
 func at(a string, port int) netip.AddrPort {
 	return netip.MustParseAddrPort(net.JoinHostPort(a, fmt.Sprint(port)))
 }

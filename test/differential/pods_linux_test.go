@@ -15,12 +15,12 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// realPod answers as a hollow Pod does (testkit.Answer), at addresses of a namespace.
+// realPod is a server in a network namespace that responds in the same format as a hollow Pod.
 type realPod struct {
 	who testkit.Answer
 }
 
-// servePod serves one at its addresses, until the test ends.
+// servePod runs a realPod on the given addresses and ports until the test ends.
 func servePod(t testing.TB, ns *netns.Namespace, who testkit.Answer, ips []netip.Addr, tcp, udp []int) {
 	t.Helper()
 	p := &realPod{who}
@@ -70,10 +70,10 @@ func (p *realPod) asked(r *http.Request) testkit.Answer {
 }
 
 func (p *realPod) once(w http.ResponseWriter, r *http.Request) {
-	_ = json.NewEncoder(w).Encode(p.asked(r)) // an error is the client's going away
+	_ = json.NewEncoder(w).Encode(p.asked(r)) // This fails only if the client has disconnected.
 }
 
-// hold sends back what comes.
+// hold upgrades the connection and echoes everything it receives.
 func (p *realPod) hold(w http.ResponseWriter, r *http.Request) {
 	a := p.asked(r)
 	w.Header().Set("Connection", "Upgrade")
@@ -85,7 +85,7 @@ func (p *realPod) hold(w http.ResponseWriter, r *http.Request) {
 	}
 	defer c.Close()
 	if json.NewEncoder(rw).Encode(a) == nil && rw.Flush() == nil {
-		_, _ = io.Copy(c, rw) // it ends with the client
+		_, _ = io.Copy(c, rw) // This returns when the client disconnects.
 	}
 }
 
@@ -96,12 +96,12 @@ func (p *realPod) datagrams(c net.PacketConn) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil {
-			continue // an earlier answer could not be delivered
+			continue // An earlier response could not be delivered.
 		}
 		a := p.answer(c.LocalAddr(), from.String())
 		a.Method, a.Path = "UDP", string(in[:n])
 		if b, err := json.Marshal(a); err == nil {
-			_, _ = c.WriteTo(b, from) // an error is the client's going away
+			_, _ = c.WriteTo(b, from) // This fails only if the client is gone.
 		}
 	}
 }

@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	// rate of requests a second, and connections held open, while something happens.
+	// The background traffic to each address: requests per second and long-lived connections.
 	rate = 20
 	held = 8
 )
 
-// services is some of class `service` between real parts.
+// services is the fixture for testing the Service backend with real kube-proxies and MetalLB.
 type services struct {
 	t           *testing.T
 	hub, tenant *cluster
@@ -38,18 +38,19 @@ type services struct {
 	leaves      *testkit.Process // kube-proxy of node-2
 }
 
-// front is one of them, as its clients have it.
+// tenantService is a Service under test, together with its addresses and clients.
 type front struct {
 	*corev1.Service // in the tenant's cluster
-	// clients are where its addresses can be reached from; the first one's traffic is judged.
+	// clients are the namespaces that can reach the Service. Background traffic comes from the first.
 	clients   []*netns.Namespace
-	in        []netip.Prefix // of its addresses, each of a family
+	in        []netip.Prefix // expected address range for each IP family
 	addresses []netip.AddrPort
 }
 
-// TestClassServiceBetweenRealKubeProxies: a client's traffic goes by the addresses that MetalLB gave to the hub's Service, and that
-// of a hub's Pod by a Service's ClusterIPs, through the hub's kube-proxy, to the tenant's nodes, and by their kube-proxies to Pods. A node
-// leaves, and nobody notices.
+// TestClassServiceBetweenRealKubeProxies sends traffic to Services in the hub, from an external
+// client to MetalLB addresses and from a hub Pod to ClusterIPs. The hub's kube-proxy forwards it to
+// the tenant's nodes, whose kube-proxies forward it to Pods. Adding a port or removing a node must
+// not disrupt the traffic.
 func TestClassServiceBetweenRealKubeProxies(t *testing.T) {
 	n := newNetwork(t)
 	machines := n.machines(2)
@@ -81,39 +82,40 @@ func TestClassServiceBetweenRealKubeProxies(t *testing.T) {
 	s.endpoints("node-1 ready serving", "node-2 ready serving")
 	s.ask("both nodes are used", everyWay...)
 
-	s.undisturbed("a port more", s.addPort)
-	s.undisturbed("a node that is not ready", func() {
+	s.undisturbed("adding a port", s.addPort)
+	s.undisturbed("node becomes not ready", func() {
 		s.setReady("node-2", corev1.ConditionFalse)
 		s.endpoints("node-1 ready serving", "node-2")
-		s.ask("the node that is ready is used", "web-1 by node-1", "web-2 by node-1")
+		s.ask("only the ready node is used", "web-1 by node-1", "web-2 by node-1")
 		s.setReady("node-2", corev1.ConditionTrue)
 		s.endpoints("node-1 ready serving", "node-2 ready serving")
 		s.ask("both nodes are used again", everyWay...)
 	})
 	s.cut(n, "node-2")
-	s.undisturbed("a node that leaves", s.remove)
+	s.undisturbed("removing a node", s.remove)
 
 	for _, f := range s.all {
 		if err := s.tenant.API.Delete(t.Context(), f.Service); err != nil {
 			t.Fatal(err)
 		}
 	}
-	poll.Eventually(t, soon, "the hub's Services to go", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the hub's Services to be deleted", func(ctx context.Context) error {
 		list := &corev1.ServiceList{}
 		err := s.hub.API.List(ctx, list, client.InNamespace(tenantName))
 		if err == nil && len(list.Items) > 0 {
-			err = fmt.Errorf("%s is there", list.Items[0].Name)
+			err = fmt.Errorf("%s still exists", list.Items[0].Name)
 		}
 		return err
 	})
 }
 
-// podAddress is that of a node's Pod, of the family of podCIDRs.
+// podAddress returns the address of the Pod on a node. family is 0 for IPv4 and 1 for IPv6.
 func podAddress(node, family int) netip.Addr {
 	return netip.MustParseAddr([]string{fmt.Sprintf("10.244.%d.1", node), fmt.Sprintf("fd00:10:244:%d::1", node)}[family])
 }
 
-// hubPod is a Pod of the hub's, behind its node, to which the tenant's machines know the way back.
+// addHubPod creates a Pod namespace behind the hub's node and adds return routes on the tenant's
+// nodes.
 func (n *network) hubPod(gateway *netns.Namespace, machines []machine) *netns.Namespace {
 	n.t.Helper()
 	pod := n.Namespace("hub-pod")
@@ -128,13 +130,15 @@ func (n *network) hubPod(gateway *netns.Namespace, machines []machine) *netns.Na
 			m.host.Route(hubPodCIDRs[i].String(), via)
 		}
 	}
-	// A node has some way to everywhere, or it can't begin to send; kube-proxy turns packets elsewhere then.
+	// The node needs a default route to connect to ClusterIPs, because the route lookup precedes
+	// kube-proxy's DNAT.
 	gateway.Route("0.0.0.0/0", address(clientHost))
 	gateway.Route("::/0", address6(clientHost))
 	return pod
 }
 
-// publish makes a Service of the tenant's, of a class, that is to have an address in each of these, in their order.
+// createService creates a tenant Service of the given class. The Service is expected to get one
+// address from each prefix, in order.
 func (s *services) publish(name, class string, in []netip.Prefix, clients ...*netns.Namespace) {
 	s.t.Helper()
 	class, policy := "fairlead.dev/"+class, corev1.IPFamilyPolicySingleStack
@@ -162,7 +166,7 @@ func familyOf(p netip.Prefix) discoveryv1.AddressType {
 	return discoveryv1.AddressTypeIPv6
 }
 
-// await waits until each has its addresses.
+// waitForAddresses waits until every Service has its expected addresses.
 func (s *services) await() {
 	s.t.Helper()
 	for _, f := range s.all {
@@ -172,13 +176,13 @@ func (s *services) await() {
 			}
 			ingress := f.Status.LoadBalancer.Ingress
 			if len(ingress) != len(f.in) {
-				return fmt.Errorf("it has %v: %v", ingress, meta.FindStatusCondition(f.Status.Conditions, "fairlead.dev/Programmed"))
+				return fmt.Errorf("got ingress %v, want one address per IP family; condition: %v", ingress, meta.FindStatusCondition(f.Status.Conditions, "fairlead.dev/Programmed"))
 			}
 			f.addresses = nil
 			for i, in := range f.in {
 				ip, err := netip.ParseAddr(ingress[i].IP)
 				if err != nil || !in.Contains(ip) {
-					return fmt.Errorf("address %d is %s (%v), want one of %s", i, ip, err, in)
+					return fmt.Errorf("address %d is %s (%v), want an address in %s", i, ip, err, in)
 				}
 				f.addresses = append(f.addresses, netip.AddrPortFrom(ip, 80))
 			}
@@ -187,7 +191,7 @@ func (s *services) await() {
 	}
 }
 
-// pods are the slices of the Pods of these nodes.
+// endpointSlices returns one EndpointSlice per IP family for the Pods on the given nodes.
 func (f *front) pods(nodes ...int) (out []*discoveryv1.EndpointSlice) {
 	ports := []discoveryv1.EndpointPort{}
 	for _, p := range f.Spec.Ports {
@@ -207,7 +211,8 @@ func (f *front) pods(nodes ...int) (out []*discoveryv1.EndpointSlice) {
 	return out
 }
 
-// endpoints waits until the hub's EndpointSlices say this of each Service and family.
+// waitForEndpoints waits until the hub has the given endpoints for every Service and IP family.
+// Each endpoint is a node name followed by its true conditions.
 func (s *services) endpoints(want ...string) {
 	s.t.Helper()
 	families := 0
@@ -237,26 +242,28 @@ func (s *services) endpoints(want ...string) {
 		}
 		for of, those := range got {
 			if slices.Sort(those); !slices.Equal(those, want) {
-				return fmt.Errorf("%s: %q, want %q", of, those, want)
+				return fmt.Errorf("%s: got endpoints %q, want %q", of, those, want)
 			}
 		}
 		if len(got) != families {
-			return fmt.Errorf("endpoints of %d families, want %d", len(got), families)
+			return fmt.Errorf("got endpoints for %d combinations of Service and IP family, want %d", len(got), families)
 		}
 		return nil
 	})
 }
 
-// everyWay is each Pod by each node.
+// allPaths lists every combination of responding Pod and forwarding node.
 var everyWay = []string{"web-1 by node-1", "web-1 by node-2", "web-2 by node-1", "web-2 by node-2"}
 
-// nodeAt are the tenant's nodes, by the addresses that the hub and that Pods see.
+// nodeByAddress maps the external and Pod-facing addresses of the tenant's nodes to their names.
 var nodeAt = map[string]string{
 	address(node(1)): "node-1", address6(node(1)): "node-1", "10.99.1.1": "node-1", "fd00:99:1::1": "node-1",
 	address(node(2)): "node-2", address6(node(2)): "node-2", "10.99.2.1": "node-2", "fd00:99:2::1": "node-2",
 }
 
-// ask waits until these answer at each address, each Pod by the node whose address it saw, and nobody else.
+// waitForPaths waits until requests from every client to every address take exactly the given
+// paths. A path has the form "<pod> by <node>", where the node is identified by the source address
+// that the Pod sees.
 func (s *services) ask(what string, want ...string) {
 	s.t.Helper()
 	for _, f := range s.all {
@@ -268,7 +275,7 @@ func (s *services) ask(what string, want ...string) {
 	}
 }
 
-// at waits until these answer at one address.
+// waitForPathsTo is like waitForPaths for one client and address.
 func (s *services) at(what string, from *world, to netip.AddrPort, want []string) {
 	s.t.Helper()
 	poll.Eventually(s.t, soon, what, func(ctx context.Context) error {
@@ -286,13 +293,14 @@ func (s *services) at(what string, from *world, to netip.AddrPort, want []string
 			}
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
-			return fmt.Errorf("%q, want %q", got, want)
+			return fmt.Errorf("got paths %q, want %q", got, want)
 		}
 		return nil
 	})
 }
 
-// undisturbed has clients ask all the while, and hold connections: none may notice.
+// expectNoDisruption runs event and fails the test if a request fails or a connection is lost
+// meanwhile.
 func (s *services) undisturbed(what string, event func()) {
 	s.t.Helper()
 	for _, report := range s.judge(what, func(*traffic.Generator) { event() }) {
@@ -302,7 +310,7 @@ func (s *services) undisturbed(what string, event func()) {
 	}
 }
 
-// judge measures what clients of each address notice of an event.
+// measure sends traffic to every address while event runs, and returns one report per address.
 func (s *services) judge(what string, event func(*traffic.Generator)) []traffic.Report {
 	s.t.Helper()
 	g := traffic.NewGenerator()
@@ -328,25 +336,26 @@ func (s *services) judge(what string, event func(*traffic.Generator)) []traffic.
 	return reports
 }
 
-// cut loses a node's packets for a while, of which the hub knows nothing: clients notice, or the judge sees nothing at all.
+// partitionNode is the negative control. It temporarily disconnects a node without updating its
+// Node object, and expects requests to fail during that time only.
 func (s *services) cut(n *network, node string) {
 	s.t.Helper()
 	var from, to time.Time
-	reports := s.judge("a node that is cut off", func(g *traffic.Generator) {
-		from = time.Now().Add(-traffic.Timeout) // what is under way then fails too
+	reports := s.judge("node is partitioned", func(g *traffic.Generator) {
+		from = time.Now().Add(-traffic.Timeout) // Requests that are already in flight may also fail.
 		n.fabric.Down(node)
 		n.whole()
 		poll.Eventually(s.t, soon, "a request to each address to fail", func(context.Context) error {
 			for _, c := range g.Counts() {
 				if c.Failed == 0 {
-					return fmt.Errorf("none of %s did", c.Service)
+					return fmt.Errorf("no request has failed for %s", c.Service)
 				}
 			}
 			return nil
 		})
 		n.fabric.Up(node)
 		n.whole()
-		s.ask("both nodes are used once more", everyWay...)
+		s.ask("both nodes are used after the partition", everyWay...)
 		to = time.Now()
 	})
 	for _, report := range reports {
@@ -356,7 +365,7 @@ func (s *services) cut(n *network, node string) {
 	}
 }
 
-// addPort gives each Service one more port.
+// addPort adds a port to every Service and waits until it is reachable.
 func (s *services) addPort() {
 	s.t.Helper()
 	const more = 81
@@ -377,12 +386,13 @@ func (s *services) addPort() {
 	for _, f := range s.all {
 		from := &world{name: f.clients[0].Name(), client: f.clients[0]}
 		for _, a := range f.addresses {
-			s.at(f.Name+"'s other port", from, netip.AddrPortFrom(a.Addr(), more), everyWay)
+			s.at(f.Name+"'s new port", from, netip.AddrPortFrom(a.Addr(), more), everyWay)
 		}
 	}
 }
 
-// remove takes node-2 out as the cluster autoscaler does: its taint first, then its Pods, then the Node.
+// removeNode removes node-2 as the cluster autoscaler would: it taints the Node, removes its Pods
+// and deletes it.
 func (s *services) remove() {
 	s.t.Helper()
 	s.change("node-2", func(n *corev1.Node) error {
@@ -390,7 +400,7 @@ func (s *services) remove() {
 		return s.tenant.API.Update(s.t.Context(), n)
 	})
 	s.endpoints("node-1 ready serving", "node-2 serving terminating")
-	s.ask("the node that stays is used", "web-1 by node-1", "web-2 by node-1")
+	s.ask("only the remaining node is used", "web-1 by node-1", "web-2 by node-1")
 	for _, f := range s.all {
 		for _, slice := range f.pods(1) {
 			if err := s.tenant.API.Update(s.t.Context(), slice); err != nil {
@@ -398,18 +408,18 @@ func (s *services) remove() {
 			}
 		}
 	}
-	s.ask("the Pod that stays answers", "web-1 by node-1")
+	s.ask("only the remaining Pod responds", "web-1 by node-1")
 	if err := s.tenant.API.Delete(s.t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-2"}}); err != nil {
 		s.t.Fatal(err)
 	}
 	s.endpoints("node-1 ready serving")
-	poll.Eventually(s.t, soon, "kube-proxy of node-2 to end with its Node", func(context.Context) error {
+	poll.Eventually(s.t, soon, "kube-proxy to exit after node-2 is deleted", func(context.Context) error {
 		if s.leaves.Running() {
-			return errors.New("it runs")
+			return errors.New("kube-proxy is still running")
 		}
 		return nil
 	})
-	s.ask("the node that stays is used", "web-1 by node-1")
+	s.ask("only the remaining node is used", "web-1 by node-1")
 }
 
 func (s *services) setReady(name string, status corev1.ConditionStatus) {
@@ -420,7 +430,7 @@ func (s *services) setReady(name string, status corev1.ConditionStatus) {
 	})
 }
 
-// change reads and writes a Node until nobody wrote in between.
+// updateNode gets a Node and passes it to write, retrying on errors such as conflicts.
 func (s *services) change(name string, write func(*corev1.Node) error) {
 	s.t.Helper()
 	poll.Eventually(s.t, soon, "changing "+name, func(ctx context.Context) error {

@@ -25,10 +25,11 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-// soon bounds waits; it is never a claim.
+// waitTimeout keeps a broken test from hanging. It is not a latency requirement.
 const soon = time.Minute
 
-// Ports of each Pod. What node-1's Pods call `named` is another number than at node-2's.
+// Ports that every Pod listens on. Pods also have a port called "named", whose number differs by
+// node.
 const (
 	httpPort = 8080
 	dnsPort  = 8053
@@ -36,25 +37,26 @@ const (
 
 func namedPort(node int) int { return 8080 + node }
 
-// pods are where they run; the first letter says on which node.
+// podNodes maps each Pod name to the number of its node.
 var pods = map[string]int{"a1": 1, "a2": 1, "b1": 2, "b2": 2}
 
-// zones of the nodes.
+// zones lists the zones of node-1 and node-2.
 var zones = []string{"east", "west"}
 
-// site is one cluster whose Services the worlds serve.
+// fixture is a cluster whose Services are served by hollow nodes and, optionally, by kube-proxy.
 type site struct {
 	t testing.TB
 	*kubetest.Cluster
 	worlds []*world
-	ips    map[string][]netip.Addr // of Pods
+	ips    map[string][]netip.Addr // by Pod name
 	hollow *netns.Namespace
 }
 
-// startSite starts the cluster with its hollow nodes, which are the first world.
+// startFixture starts a cluster with hollow nodes as its first environment. If swapped is true, the
+// two nodes get each other's addresses.
 func startSite(t testing.TB, n *network, swapped bool) *site {
 	t.Helper()
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 	s := &site{t: t, ips: map[string][]netip.Addr{}, hollow: n.Namespace("hollow")}
 	c := n.Namespace("hollow-client")
 	s.hollow.Link("eth0", c, "eth0")
@@ -101,7 +103,7 @@ func (s *site) startPods() {
 				return err
 			}
 			if len(p.Status.PodIPs) != 2 {
-				return errors.New("it has no addresses of two families")
+				return errors.New("the Pod does not have both an IPv4 and an IPv6 address")
 			}
 			s.ips[name] = nil
 			for _, ip := range p.Status.PodIPs {
@@ -112,7 +114,8 @@ func (s *site) startPods() {
 	}
 }
 
-// serveForReal adds the second world: each node is kube-proxy's, each Pod listens in a namespace. It returns the kube-proxies.
+// addKubeProxyEnvironment adds an environment in which each node runs kube-proxy and the Pods
+// listen in network namespaces. It returns the kube-proxy processes.
 func (s *site) serveForReal(n *network) []*testkit.Process {
 	s.t.Helper()
 	c := n.host("client", clientHost)
@@ -125,7 +128,7 @@ func (s *site) serveForReal(n *network) []*testkit.Process {
 			}
 		}
 		n.reaches(m.host, s.ControlPlane)
-		// Every step waits for it.
+		// Use a short sync period, because every test step waits for a sync.
 		all = append(all, startKubeProxy(s.t, s.ControlPlane, testkit.KubeProxy{
 			Node: fmt.Sprintf("node-%d", i+1), Host: m.host, ClusterCIDRs: podCIDRs, MinSyncPeriod: 10 * time.Millisecond,
 		}))
@@ -134,7 +137,7 @@ func (s *site) serveForReal(n *network) []*testkit.Process {
 	return all
 }
 
-// startKubeProxy starts that of a node, until the test ends.
+// startKubeProxy runs kube-proxy for a node until the test ends.
 func startKubeProxy(t testing.TB, c *testkit.ControlPlane, k testkit.KubeProxy) *testkit.Process {
 	t.Helper()
 	p, err := c.StartKubeProxy(t.Context(), k)
@@ -150,8 +153,9 @@ func startKubeProxy(t testing.TB, c *testkit.ControlPlane, k testkit.KubeProxy) 
 	return p
 }
 
-// slice is what a Service's slice of a family says. Each endpoint is a Pod's name and what it is: nothing (ready), "terminating" (it
-// serves still), "unready", or "gone" (it terminates, and serves no more).
+// endpointSlice returns a Service's EndpointSlice for one IP family. Each endpoint is a Pod name,
+// which is ready unless it is followed by a state: "unready", "terminating" (still serving) or
+// "gone" (terminating and not serving).
 func (s *site) slice(service *corev1.Service, family int, endpoints []string) *discoveryv1.EndpointSlice {
 	e := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{
 		Namespace: service.Namespace, Name: fmt.Sprintf("%s-%d", service.Name, family), Labels: map[string]string{discoveryv1.LabelServiceName: service.Name},
@@ -176,7 +180,7 @@ func (s *site) slice(service *corev1.Service, family int, endpoints []string) *d
 	return e
 }
 
-// apply creates an object, or changes it to be as it is.
+// apply creates an object, or updates it if it exists.
 func (s *site) apply(o client.Object) error {
 	o.SetResourceVersion("")
 	err := s.API.Create(s.t.Context(), o)

@@ -20,35 +20,38 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// world is one of the two ways in which the Services are served, seen by a client.
+// environment is a client's view of a network in which either hollow nodes or kube-proxy serve the
+// Services.
 type world struct {
 	name   string
 	client *netns.Namespace
 }
 
 const (
-	// asks is how often a port is asked, to see all who answer: one of four is missed once in 3,000.
+	// requestsPerProbe is large enough to reach every Pod. A given Pod out of four is missed about
+	// once in 3,000 probes.
 	asks = 28
-	// patience is how long an answer may take. Where packets are dropped, it passes.
+	// requestTimeout is how long to wait for a response before concluding that packets are dropped.
 	patience = 1500 * time.Millisecond
 )
 
-// how asks a port and returns what can be seen there, as text.
+// probeFunc sends requests to a port and describes the outcome as a string that can be compared.
 type how func(ctx context.Context, w *world, to netip.AddrPort) string
 
-// tcp is who answers: Pods, sorted, or why there is no answer.
+// probeTCP returns the sorted names of the Pods that respond, or the reason for a failure.
 func tcp(ctx context.Context, w *world, to netip.AddrPort) string {
 	return w.all(func() string { return w.get(ctx, to, func(a testkit.Answer) string { return a.Pod }) })
 }
 
-// ports is the same with the port at which each Pod was asked.
+// probePorts is like probeTCP, but includes the port on which each Pod received the request.
 func ports(ctx context.Context, w *world, to netip.AddrPort) string {
 	return w.all(func() string {
 		return w.get(ctx, to, func(a testkit.Answer) string { return fmt.Sprintf("%s:%d", a.Pod, a.Port) })
 	})
 }
 
-// clients is whom Pods see: the client, a node (by the address by which it reaches the Pod), or somebody else.
+// probeSourceIP returns the source that Pods see: "client", "node", or the address itself if it is
+// neither.
 func clients(ctx context.Context, w *world, to netip.AddrPort) string {
 	return w.all(func() string {
 		return w.get(ctx, to, func(a testkit.Answer) string {
@@ -67,12 +70,12 @@ func clients(ctx context.Context, w *world, to netip.AddrPort) string {
 	})
 }
 
-// udp is tcp for datagrams, each of a flow of its own.
+// probeUDP is like probeTCP for UDP. Each datagram uses a new flow.
 func udp(ctx context.Context, w *world, to netip.AddrPort) string {
 	return w.all(func() string { return w.datagram(ctx, to) })
 }
 
-// health is the whole answer of a health check, without times.
+// probeHealth returns the status, relevant headers and body of /healthz, with timestamps masked.
 func health(ctx context.Context, w *world, to netip.AddrPort) string {
 	status, header, body, err := w.http(ctx, "http://"+to.String()+"/healthz")
 	if err != nil {
@@ -85,10 +88,11 @@ func health(ctx context.Context, w *world, to netip.AddrPort) string {
 	return fmt.Sprintf("%d%s %s %s %s", status, weight, header.Get("Content-Type"), header.Get("X-Content-Type-Options"), times.ReplaceAllString(body, "TIME"))
 }
 
-// times are those of a kube-proxy's /healthz.
+// timestampPattern matches the timestamps in kube-proxy's /healthz response.
 var times = regexp.MustCompile(`\d{4}-\d\d-\d\dT[0-9:.]+Z`)
 
-// all asks again and again; the first failure ends it.
+// collect repeats a request up to requestsPerProbe times and returns the distinct results in sorted
+// order. It stops at the first failure.
 func (w *world) all(ask func() string) string {
 	seen := []string{}
 	for range asks {
@@ -104,7 +108,7 @@ func (w *world) all(ask func() string) string {
 	return strings.Join(seen, " ")
 }
 
-// failure is why there was no answer, in brackets.
+// formatFailure describes a request error in parentheses, which distinguish it from a Pod name.
 func failure(err error) string {
 	if kind := traffic.KindOf(err); kind != traffic.FailureOther {
 		return "(" + string(kind) + ")"
@@ -128,7 +132,7 @@ func said(body []byte, say func(testkit.Answer) string) string {
 	return say(a)
 }
 
-// http makes one request on a connection of its own.
+// httpGet sends a GET request on a new connection.
 func (w *world) http(ctx context.Context, url string) (int, http.Header, string, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
