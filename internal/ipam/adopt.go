@@ -4,34 +4,39 @@ import (
 	"slices"
 )
 
-// Adopters are who speaks of one address, beside those who claim it.
+// Peers describes the proxies that do not claim an address but may be serving it.
 type Adopters struct {
-	// Against serve the address as the ledger says, and know that the hub is the one that it was.
+	// Confirming lists the proxies that serve the address as its Address object specifies and are in
+	// sync with the hub.
 	Against []string
-	// Overruled says of a claimant that those know better than it.
+	// Overruled reports whether the Confirming proxies take precedence over the given claimant.
 	Overruled func(proxy string) bool
-	// Behind have served in this hub, and may serve the address as the ledger says: what they have applied isn't known now.
+	// Unverified lists the proxies that have served from this hub but whose applied state is
+	// currently unknown. They may be serving the address as its Address object specifies.
 	Behind []string
-	// Earlier are others whose claim made the ledger what it is, and who still count.
+	// PriorClaimants lists the proxies from whose claims the Address object was adopted earlier,
+	// except fenced and decommissioned ones.
 	Earlier []string
 }
 
-// Adopted is what becomes of an address that frozen proxies serve against the ledger.
+// Adoption is the result of [Allocations.Adopt].
 type Adopted struct {
-	// Step is Keep where nothing is to be written.
+	// Step is the write to perform. Its action is Keep if no write is needed.
 	Step
-	// Stale proxies are wrong: others serve the address as the ledger says.
+	// Stale lists the claimants that were overruled by proxies that agree with the Address object.
 	Stale []string
-	// Disagree are proxies of whom some are wrong, and nobody here knows which. Nothing is done.
+	// Conflicting lists proxies that contradict each other when it is unclear which one is right. The
+	// address is not adopted.
 	Disagree []string
-	// NoPool says that no pool has the address: nothing is done before one has.
+	// NoPool is true if the address cannot be adopted because no address pool contains it.
 	NoPool bool
-	// Full says that it has as many holders as an Address names: nothing is done before one has left.
+	// Full is true if the address cannot be adopted because it would exceed MaxHolders.
 	Full bool
 }
 
-// Adopt says how the ledger takes in what proxies serve since the hub changed: what runs wins, unless proxies
-// contradict each other. claims are all those of one address, or of one port that is granted by itself. It changes nothing.
+// Adopt decides how to update an Address object to match what the proxies still serve after a hub
+// restore or replacement. The proxies' claims win unless proxies contradict each other. claims must
+// contain all claims for the key. Adopt does not modify the allocations.
 func (l *Ledger) Adopt(w What, claims []Claim, who Adopters) Adopted {
 	e, held := l.Get(w.Name())
 	keep := Adopted{Step: Step{Keep, e}}
@@ -60,7 +65,7 @@ func (l *Ledger) Adopt(w What, claims []Claim, who Adopters) Adopted {
 	contested := held && (e.ProxyPool != claims[0].ProxyPool || !slices.EqualFunc(left, e.Holders, equalHolders) || exchanged && e.Phase != Moved)
 	switch {
 	case !contested && e.Phase == Moved:
-		return keep // it is served as a granted one
+		return keep // Proxies serve a Moved address like an allocated one.
 	case !contested:
 	case e.Phase == Granted && len(who.Against) > 0:
 		for _, p := range claimants(claims) {
@@ -88,8 +93,8 @@ func (l *Ledger) Adopt(w What, claims []Claim, who Adopters) Adopted {
 	return Adopted{Step: Step{action, next}}
 }
 
-// crosses says that the ledger grants otherwise what is claimed: the whole of an address of which a port is, or ports of one
-// that is claimed whole.
+// conflictsInGranularity reports whether w is a port of an address that is allocated as a whole, or
+// a whole address that has individually allocated ports.
 func (l *Ledger) crosses(w What) bool {
 	if w.Port == (Port{}) {
 		return l.parts[w.Address] > 0
@@ -98,8 +103,8 @@ func (l *Ledger) crosses(w What) bool {
 	return whole
 }
 
-// take adds what is claimed to what the holders have. A holder of which an Address can't name both has what is claimed, and
-// that alone: its ports are exchanged.
+// mergeClaims adds the claimed ports to the holders. If a holder would exceed MaxPorts, the claimed
+// ports replace its previous ones and the second result is true.
 func take(left []Holder, claims []Claim) (holders []Holder, exchanged bool) {
 	e := Entry{Holders: left}
 	for ref, ports := range claimedPorts(claims) {
@@ -113,7 +118,7 @@ func take(left []Holder, claims []Claim) (holders []Holder, exchanged bool) {
 	return e.Holders, exchanged
 }
 
-// claimedPorts are those that are claimed for each holder, by whomever.
+// claimedPorts returns the union of the ports that the proxies claim for each holder.
 func claimedPorts(claims []Claim) map[Ref][]Port {
 	out := map[Ref][]Port{}
 	for _, c := range claims {
@@ -122,13 +127,16 @@ func claimedPorts(claims []Claim) map[Ref][]Port {
 	return out
 }
 
-// restoring says that a pool's ledger is an older copy: who follows it knows no better than it.
+// isRestoring reports whether a pool is being restored. Its Address objects may then be outdated,
+// so a proxy that agrees with them is not necessarily right.
 func (l *Ledger) restoring(pool string) bool {
 	p := l.pools[pool]
 	return p != nil && p.Restoring
 }
 
-// left is what the holders of e have beside what is claimed by others.
+// remainingHolders returns the holders of e without the ports that are claimed for other
+// LoadBalancers. It omits holders that lose all ports or cannot share the address with those
+// LoadBalancers.
 func (l *Ledger) left(e Entry, claims []Claim) []Holder {
 	share := ShareNamespace
 	if p := l.pools[e.Pool]; p != nil {
@@ -157,8 +165,8 @@ func (l *Ledger) left(e Entry, claims []Claim) []Holder {
 
 func equalHolders(a, b Holder) bool { return a.Ref == b.Ref && slices.Equal(a.Ports, b.Ports) }
 
-// contradiction names proxies that can't all be right; nil: they can. Nor can those who claim more ports for one holder
-// than an Address can name.
+// conflictingProxies returns proxies whose claims cannot all be true, or nil if the claims are
+// consistent. Claims that add up to more than MaxPorts for one holder also conflict.
 func contradiction(claims []Claim) []string {
 	for i, a := range claims {
 		for _, b := range claims[:i] {
@@ -183,7 +191,7 @@ func claimants(claims []Claim) []string {
 	return join(out, nil)
 }
 
-// join returns the names of both, sorted, each once.
+// sortedUnion returns the distinct elements of a and b in ascending order.
 func join(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

@@ -24,7 +24,8 @@ func granted(holder string, phase Phase, ports ...int32) Entry {
 	return Entry{Name: served.String(), Address: served, Pool: "public", ProxyPool: "edge", Phase: phase, Holders: []Holder{c.Holder}}
 }
 
-// Where the ledger is an older copy, proxies that follow it prove nothing.
+// Restored Address objects may be outdated, so proxies that agree with them cannot overrule a
+// claim.
 func TestNobodyIsStaleWhileAPoolIsRestored(t *testing.T) {
 	for _, restoring := range []bool{false, true} {
 		l := New()
@@ -54,26 +55,26 @@ func TestWhatRunsIsAdopted(t *testing.T) {
 		disagree []string
 	}{
 		"nothing is claimed":                        {want: Keep},
-		"the ledger lacks it":                       {claims: []Claim{claim("p", "x", 80)}, want: Create, holders: "a/x TCP/80;"},
-		"two proxies say the same":                  {claims: []Claim{claim("p", "x", 80), claim("q", "x", 80)}, want: Create, holders: "a/x TCP/80;"},
-		"one saw a port more":                       {claims: []Claim{claim("p", "x", 80), claim("q", "x", 80, 81)}, want: Create, holders: "a/x TCP/80 TCP/81;"},
+		"no Address object":                         {claims: []Claim{claim("p", "x", 80)}, want: Create, holders: "a/x TCP/80;"},
+		"identical claims":                          {claims: []Claim{claim("p", "x", 80), claim("q", "x", 80)}, want: Create, holders: "a/x TCP/80;"},
+		"one proxy claims an extra port":            {claims: []Claim{claim("p", "x", 80), claim("q", "x", 80, 81)}, want: Create, holders: "a/x TCP/80 TCP/81;"},
 		"two holders share it":                      {claims: []Claim{claim("p", "x", 80), claim("p", "y", 81)}, want: Create, holders: "a/x TCP/80;a/y TCP/81;"},
 		"proxies contradict each other":             {claims: []Claim{claim("p", "x", 80), claim("q", "y", 80)}, want: Keep, disagree: []string{"p", "q"}},
-		"another has it, who serves nowhere":        {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
-		"another has another port of it":            {ledger: []Entry{granted("y", Granted, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;a/y TCP/81;"},
-		"it has a port less":                        {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, want: Change, holders: "a/x TCP/80 TCP/81;"},
-		"it has it by now":                          {ledger: []Entry{granted("x", Granted, 80, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
-		"it was being released":                     {ledger: []Entry{granted("x", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
-		"it was being released by another":          {ledger: []Entry{granted("y", Releasing, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
-		"it moved":                                  {ledger: []Entry{granted("x", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
-		"it moved with another":                     {ledger: []Entry{granted("y", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep, disagree: []string{"p"}},
-		"another serves as the ledger says":         {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(true), want: Keep, stale: []string{"p"}},
-		"another does, and may be the wrong one":    {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(false), want: Keep, disagree: []string{"p", "z"}},
-		"another does, and there is no contest":     {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: against(true), want: Change, holders: "a/x TCP/80 TCP/81;"},
-		"another may, and isn't heard of now":       {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Behind: []string{"z"}}, want: Keep, disagree: []string{"p", "z"}},
-		"another may, and there is no contest":      {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: Adopters{Behind: []string{"z"}}, want: Change, holders: "a/x TCP/80 TCP/81;"},
-		"another may, and it was being released":    {ledger: []Entry{granted("y", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Behind: []string{"z"}}, want: Change, holders: "a/x TCP/80;"},
-		"the ledger says what another proxy claims": {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Earlier: []string{"q"}}, want: Keep, disagree: []string{"p", "q"}},
+		"recorded holder is not served":             {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
+		"other holder on a different port":          {ledger: []Entry{granted("y", Granted, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;a/y TCP/81;"},
+		"claim adds a port":                         {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, want: Change, holders: "a/x TCP/80 TCP/81;"},
+		"claim already recorded":                    {ledger: []Entry{granted("x", Granted, 80, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
+		"address is releasing":                      {ledger: []Entry{granted("x", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
+		"address is releasing from another holder":  {ledger: []Entry{granted("y", Releasing, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
+		"moved address":                             {ledger: []Entry{granted("x", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
+		"moved address of another holder":           {ledger: []Entry{granted("y", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep, disagree: []string{"p"}},
+		"confirming peer overrules the claim":       {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(true), want: Keep, stale: []string{"p"}},
+		"confirming peer cannot overrule the claim": {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(false), want: Keep, disagree: []string{"p", "z"}},
+		"confirming peer and compatible claim":      {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: against(true), want: Change, holders: "a/x TCP/80 TCP/81;"},
+		"unverified peer":                           {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Behind: []string{"z"}}, want: Keep, disagree: []string{"p", "z"}},
+		"unverified peer and compatible claim":      {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: Adopters{Behind: []string{"z"}}, want: Change, holders: "a/x TCP/80 TCP/81;"},
+		"unverified peer and releasing address":     {ledger: []Entry{granted("y", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Behind: []string{"z"}}, want: Change, holders: "a/x TCP/80;"},
+		"already adopted from another proxy":        {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Earlier: []string{"q"}}, want: Keep, disagree: []string{"p", "q"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
@@ -100,12 +101,12 @@ func TestWhatRunsIsAdopted(t *testing.T) {
 		})
 	}
 	if got := New().Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, nobody); !got.NoPool || got.Action != Keep {
-		t.Errorf("no pool has it: %+v", got)
+		t.Errorf("Adopt() without pools = %+v, want NoPool and Keep", got)
 	}
 }
 
-// An Address names so many ports of a holder and no more. A LoadBalancer whose ports were exchanged since the copy was made
-// has those that run, unless others may serve those that the ledger says.
+// If the recorded and claimed ports together exceed MaxPorts, the claimed ports replace the
+// recorded ones, unless another proxy may still serve those.
 func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 	from := func(first, n int32) (out []int32) {
 		for i := range n {
@@ -118,18 +119,18 @@ func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 		phase    Phase
 		claims   []Claim
 		who      Adopters
-		ports    []int32 // empty: nothing is written
+		ports    []int32 // empty if no write is expected
 		disagree []string
 	}{
-		"all":                                {phase: Granted, claims: []Claim{claim("p", "x", now...)}, ports: now},
-		"some":                               {phase: Granted, claims: []Claim{claim("p", "x", now[:3]...)}, ports: now[:3]},
-		"each proxy saw some":                {phase: Granted, claims: []Claim{claim("p", "x", now[:60]...), claim("q", "x", now[40:]...)}, ports: now},
-		"it was being released":              {phase: Releasing, claims: []Claim{claim("p", "x", now...)}, ports: now},
-		"it moved":                           {phase: Moved, claims: []Claim{claim("p", "x", now...)}},
-		"proxies saw more than it can name":  {phase: Granted, claims: []Claim{claim("p", "x", now...), claim("q", "x", 80), claim("r", "y", 81)}, disagree: []string{"p", "q"}},
-		"another serves the old ones":        {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Against: []string{"z"}}, disagree: []string{"p", "z"}},
-		"another may serve the old ones":     {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Behind: []string{"z"}}, disagree: []string{"p", "z"}},
-		"another's claim made them the ones": {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Earlier: []string{"q"}}, disagree: []string{"p", "q"}},
+		"all":                                  {phase: Granted, claims: []Claim{claim("p", "x", now...)}, ports: now},
+		"some":                                 {phase: Granted, claims: []Claim{claim("p", "x", now[:3]...)}, ports: now[:3]},
+		"partial claims from two proxies":      {phase: Granted, claims: []Claim{claim("p", "x", now[:60]...), claim("q", "x", now[40:]...)}, ports: now},
+		"address is releasing":                 {phase: Releasing, claims: []Claim{claim("p", "x", now...)}, ports: now},
+		"moved address":                        {phase: Moved, claims: []Claim{claim("p", "x", now...)}},
+		"claims exceed MaxPorts":               {phase: Granted, claims: []Claim{claim("p", "x", now...), claim("q", "x", 80), claim("r", "y", 81)}, disagree: []string{"p", "q"}},
+		"confirming peer":                      {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Against: []string{"z"}}, disagree: []string{"p", "z"}},
+		"unverified peer":                      {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Behind: []string{"z"}}, disagree: []string{"p", "z"}},
+		"old ports adopted from another proxy": {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Earlier: []string{"q"}}, disagree: []string{"p", "q"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
@@ -138,7 +139,7 @@ func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 			c.who.Overruled = func(string) bool { return false }
 			got := l.Adopt(What{Address: served}, c.claims, c.who)
 			if (got.Action == Change) != (len(c.ports) > 0) || !slices.Equal(got.Disagree, c.disagree) || len(got.Stale) > 0 {
-				t.Fatalf("%s, disagree %v, stale %v", got.Action, got.Disagree, got.Stale)
+				t.Fatalf("unexpected adoption: action %s, conflicting %v, stale %v", got.Action, got.Disagree, got.Stale)
 			}
 			if got.Action == Keep {
 				return
@@ -149,14 +150,14 @@ func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 			}
 			l.Set(got.Entry)
 			if again := l.Adopt(What{Address: served}, c.claims, c.who); again.Action != Keep || len(again.Disagree) > 0 {
-				t.Errorf("adopted anew: %+v", again)
+				t.Errorf("second Adopt() = %+v, want no change", again)
 			}
 		})
 	}
 }
 
-// TestAdoptionEnds: whatever is claimed, no port gets two holders, what was adopted is adopted for good, and every
-// claimant that isn't told otherwise has what it claims.
+// After any successful adoption, no port has two holders, every claim is satisfied, and adopting
+// again changes nothing.
 func TestAdoptionEnds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ports := func() []int32 {
@@ -188,22 +189,21 @@ func TestAdoptionEnds(t *testing.T) {
 		for i, a := range got.Entry.Holders {
 			for _, b := range got.Entry.Holders[:i] {
 				if both := intersect(a.Ports, b.Ports); len(both) > 0 {
-					t.Fatalf("%v of %v and %v", both, a.Ref, b.Ref)
+					t.Fatalf("ports %v are held by both %v and %v", both, a.Ref, b.Ref)
 				}
 			}
 		}
 		for _, c := range claims {
 			if h, _ := got.Entry.Holder(c.Holder.Ref); len(intersect(c.Holder.Ports, h.Ports)) != len(c.Holder.Ports) {
-				t.Fatalf("%+v has %+v", c, got.Entry)
+				t.Fatalf("claim %+v is not satisfied by %+v", c, got.Entry)
 			}
 		}
 		if again := l.Adopt(What{Address: served}, claims, who); again.Action != Keep || len(again.Stale)+len(again.Disagree) > 0 {
-			t.Fatalf("adopted anew: %+v", again)
+			t.Fatalf("second Adopt() = %+v, want no change", again)
 		}
 	})
 }
 
-// An Address names so many holders and no more. That it can't be adopted therefore is said, for nothing else would tell.
 func TestAnAddressThatIsFullIsSaid(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
@@ -214,10 +214,10 @@ func TestAnAddressThatIsFullIsSaid(t *testing.T) {
 	l.Set(e)
 	got := l.Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, Adopters{})
 	if got.Action != Keep || !got.Full || len(got.Disagree)+len(got.Stale) > 0 {
-		t.Errorf("%v, full %v, %v disagree", got.Action, got.Full, got.Disagree)
+		t.Errorf("got action %v, full %v, conflicting %v; want Keep, true, none", got.Action, got.Full, got.Disagree)
 	}
 	l.Set(e.Without(Ref{"a", "lb-0"}))
 	if got := l.Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, Adopters{}); got.Action != Change || got.Full {
-		t.Errorf("%v, full %v where one has left", got.Action, got.Full)
+		t.Errorf("after removing a holder: got action %v, full %v; want an update", got.Action, got.Full)
 	}
 }

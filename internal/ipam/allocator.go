@@ -7,17 +7,17 @@ import (
 	"slices"
 )
 
-// allocator finds the lowest free address of a pool's own ranges. Everything
-// below (at, next) is held or in freed; both are memory of a search, and say
-// nothing that the ledger doesn't.
+// rangeAllocator finds the lowest free address in a pool's ranges without rescanning them. Every
+// address before the cursor (rangeIndex, next) is either in use or in the freed heap. The cursor
+// and the heap only speed up the search and never affect its result.
 type allocator struct {
-	ranges []Range // in the pool's order, disjoint from each other and from older pools
-	cuts   []cut   // what older pools keep
+	ranges []Range // in spec order, overlapping neither each other nor older pools
+	cuts   []cut   // overlapping ranges that belong to older pools
 	size   int64
-	held   int64 // addresses of ranges that are in the ledger
+	held   int64 // number of addresses in ranges that are in use
 
-	at    int        // index in ranges
-	next  netip.Addr // first address of ranges[at] that was not looked at
+	at    int        // index of the range that is being scanned
+	next  netip.Addr // address at which the scan resumes
 	freed freedHeap
 }
 
@@ -51,15 +51,15 @@ func newAllocator(ranges []Range, cuts []cut) *allocator {
 	return a
 }
 
-// index finds the range that the address lies in; -1: none.
+// index returns the index of the range that contains addr, or -1.
 func (a *allocator) index(addr netip.Addr) int {
 	return slices.IndexFunc(a.ranges, func(r Range) bool { return r.Contains(addr) })
 }
 
-// free is the number of addresses that nobody holds.
+// free returns the number of unused addresses.
 func (a *allocator) free() int64 { return a.size - a.held }
 
-// choose returns the lowest address that isn't held.
+// lowestFree returns the lowest address for which held returns false, or false if there is none.
 func (a *allocator) choose(held func(netip.Addr) bool) (netip.Addr, bool) {
 	for len(a.freed) > 0 {
 		if addr := a.freed[0].address; !held(addr) {
@@ -80,10 +80,10 @@ func (a *allocator) choose(held func(netip.Addr) bool) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// took counts an address of range i that is held now.
+// markUsed records that one more address is in use.
 func (a *allocator) took() { a.held++ }
 
-// gave counts an address of range i that is free again.
+// markFree records that addr, which is in range i, is free again.
 func (a *allocator) gave(i int, addr netip.Addr) {
 	a.held--
 	if p := (position{i, addr}); p.less(position{a.at, a.next}) {

@@ -9,7 +9,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// TestWhatMovedIsBounded plays a tenant that has each LoadBalancer "moved to another hub" as soon as it is granted an address.
+// A tenant tries to evade its quota by moving each LoadBalancer to another hub right after
+// allocation.
 func TestWhatMovedIsBounded(t *testing.T) {
 	byAddress, ports := pool(t, "public", 1, "192.0.2.0/24"), byPort(t, "192.0.2.0/24")
 	perTenant, portsPerTenant := byAddress, ports
@@ -19,10 +20,10 @@ func TestWhatMovedIsBounded(t *testing.T) {
 		quota Quota
 		want  string
 	}{
-		"loadBalancers":         {byAddress, Quota{3, Unbounded, Unbounded}, "The Tenant has 3 loadbalancers (3 of them moved to another hub), needs 1 more and may have 3"},
-		"addresses":             {byAddress, Quota{Unbounded, 3, Unbounded}, "The Tenant has 3 addresses (3 of them moved to another hub)"},
-		"ports":                 {byAddress, Quota{Unbounded, Unbounded, 3}, "The Tenant has 3 ports (3 of them moved to another hub)"},
-		"perTenant":             {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them moved to another hub)"},
+		"loadBalancers":         {byAddress, Quota{3, Unbounded, Unbounded}, "The tenant has 3 loadbalancers (3 of them moved to another hub cluster) and needs 1 more, but its quota is 3"},
+		"addresses":             {byAddress, Quota{Unbounded, 3, Unbounded}, "The tenant has 3 addresses (3 of them moved to another hub cluster)"},
+		"ports":                 {byAddress, Quota{Unbounded, Unbounded, 3}, "The tenant has 3 ports (3 of them moved to another hub cluster)"},
+		"perTenant":             {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them moved to another hub cluster)"},
 		"loadBalancers by port": {ports, Quota{3, Unbounded, Unbounded}, "3 loadbalancers (3 of them moved"},
 		"ports by port":         {ports, Quota{Unbounded, Unbounded, 3}, "3 ports (3 of them moved"},
 		"perTenant by port":     {portsPerTenant, NoQuota, "holds 3 ports of pool public (3 of them moved"},
@@ -30,7 +31,7 @@ func TestWhatMovedIsBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{c.pool})
-			n := needs("a", "same", 80) // of one name again and again
+			n := needs("a", "same", 80) // Every iteration reuses this name.
 			n.Owner.Quota = c.quota
 			var last Decision
 			for i := range 20 {
@@ -44,31 +45,31 @@ func TestWhatMovedIsBounded(t *testing.T) {
 				}
 			}
 			if got := len(l.All()); !last.Waits() || got != 3 {
-				t.Fatalf("%d Addresses moved; last %+v", got, last)
+				t.Fatalf("got %d moved Addresses and decision %+v, want 3 and a pending decision", got, last)
 			}
 			if last.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(last.Message, c.want) || !strings.Contains(last.Message, "Addresses that moved") {
 				t.Fatalf("%s: %s", last.Reason, last.Message)
 			}
 			if u := l.UsageOf("a"); u.Addresses != 0 || u.Ports != 0 || u.LoadBalancers != 0 {
-				t.Fatalf("what moved is held for another hub: %+v", u)
+				t.Fatalf("usage = %+v, want moved entries to be excluded", u)
 			}
-			// A person deletes one.
+			// Deleting a moved Address frees quota.
 			l.Delete(l.All()[0].Name)
 			if d := grantAll(l, n); d.Waits() {
-				t.Fatalf("%+v", d)
+				t.Fatalf("unexpected decision: %+v", d)
 			}
 			for _, e := range l.All() {
 				l.Delete(e.Name)
 			}
 			if len(l.usage) > 0 {
-				t.Fatalf("left behind: %+v", l.usage)
+				t.Fatalf("usage = %+v, want empty", l.usage)
 			}
 		})
 	}
 }
 
-// TestWhereItHasPortsNoAddressIsMore plays a second LoadBalancer, of whose port the first free one is on an address that its
-// namespace has none of, and of which it may have no more.
+// The first address with a free port would exceed the address quota, so the port must be allocated
+// on an address that the namespace already uses.
 func TestWhereItHasPortsNoAddressIsMore(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.1-192.0.2.2")})
@@ -79,22 +80,21 @@ func TestWhereItHasPortsNoAddressIsMore(t *testing.T) {
 		return n
 	}
 	if d := grantAll(l, one("x", 443)); names(d) != "192.0.2.2.tcp.443" {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	if d := grantAll(l, one("y", 80)); names(d) != "192.0.2.2.tcp.80" {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	if d := grantAll(l, one("z", 443)); !d.Waits() || d.Reason != clusterv1.ReasonPortInUse {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// Where it can have it on no address of its own, the bound is what it is told.
+	// If the port is free only on an additional address, the quota is reported.
 	l.Delete("192.0.2.1.tcp.443")
 	if d := grantAll(l, one("z", 443)); !d.Waits() || d.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(d.Message, "quota.addresses") {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-// TestPortsAreExchangedAtTheBound plays changes of ports where the pool gives the tenant not one port more.
 func TestPortsAreExchangedAtTheBound(t *testing.T) {
 	l := New()
 	p := byPort(t, "192.0.2.0/31")
@@ -103,12 +103,12 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 	grantAll(l, needs("a", "x", 80, 90))
 	d := grantAll(l, needs("a", "x", 81, 90))
 	if names(d) != "192.0.2.0.tcp.81 192.0.2.0.tcp.90" || d.Reason != "" || len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.0.tcp.80" {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// While what it gave up is still being released, it holds more than it may, and gets no more by going on so.
+	// The old port counts against the limit until it is freed, which blocks a second change.
 	d = grantAll(l, needs("a", "x", 82, 90))
 	if d.Reason != clusterv1.ReasonQuotaExceeded || len(l.All()) > 4 {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	for _, e := range l.All() {
 		if e.Phase == Releasing {
@@ -116,16 +116,16 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 		}
 	}
 	if d = grantAll(l, needs("a", "x", 82, 90)); names(d) != "192.0.2.0.tcp.82 192.0.2.0.tcp.90" || d.Reason != "" {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	for _, e := range l.All() {
 		if e.Phase == Releasing {
 			l.Delete(e.Name)
 		}
 	}
-	// All of them are exchanged, on the spot and by moving.
+	// Replace all ports, first on the same address and then by moving to another one.
 	if d = grantAll(l, needs("a", "x", 83, 91)); names(d) != "192.0.2.0.tcp.83 192.0.2.0.tcp.91" || len(d.Surplus) != 2 {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	for _, e := range l.All() {
 		if e.Phase == Releasing {
@@ -134,9 +134,9 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 	}
 	grantAll(l, needs("other", "y", 84, 92))
 	if d = grantAll(l, needs("a", "x", 84, 92)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || len(d.Surplus) != 2 {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// While the pool is restored nothing goes, so that nothing comes for it either.
+	// A restoring pool releases no ports, so there is no room for replacements.
 	p.Restoring = true
 	l.SetPools([]Pool{p})
 	for range 3 {
@@ -146,18 +146,18 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 			}
 		}
 		if d = grantAll(l, needs("a", "x", 84, 94)); names(d) != "192.0.2.1.tcp.84" || d.Reason != clusterv1.ReasonQuotaExceeded || len(l.All()) != 4 {
-			t.Fatalf("%+v", d)
+			t.Fatalf("unexpected decision: %+v", d)
 		}
 	}
 	p.Restoring = false
 	l.SetPools([]Pool{p})
-	// More than it gives up is more.
+	// Adding a port without removing one exceeds the limit.
 	if d = grantAll(l, needs("a", "x", 84, 92, 93)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || d.Reason != clusterv1.ReasonQuotaExceeded {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-// TestTakenPortsAreToldAtOnce holds the answer to who waits for a port of a large pool to what a small pool's costs.
+// The cost of rejecting a port that is in use must not grow with the size of the pool.
 func TestTakenPortsAreToldAtOnce(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "10.0.0.0/20")})
@@ -169,12 +169,13 @@ func TestTakenPortsAreToldAtOnce(t *testing.T) {
 	n := needs("a", "late", 443)
 	var d Decision
 	if allocs := testing.AllocsPerRun(10, func() { d = l.Decide(n, nil) }); allocs > 100 {
-		t.Errorf("an answer made %v allocations", allocs)
+		t.Errorf("Decide() made %v heap allocations, want at most 100", allocs)
 	}
 	if d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "on each address of address pool public") {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// Where it is free on one address that has none of its other ports, the refusals aren't worded each.
+	// Force a scan by freeing port 443 on an address whose port 80 is in use. The scan must not
+	// format a message for each address.
 	last := netip.MustParseAddr("10.0.15.255")
 	l.Delete(What{Address: last, Port: Port{"TCP", 443}}.Name())
 	e := Entry{Address: last, Port: Port{"TCP", 80}, Pool: "public", ProxyPool: "edge", Phase: Granted, Holders: []Holder{{Ref{"other", "x"}, []Port{{"TCP", 80}}}}}
@@ -183,15 +184,15 @@ func TestTakenPortsAreToldAtOnce(t *testing.T) {
 	l.Set(e)
 	n.Ports = append(n.Ports, Port{"TCP", 80})
 	if allocs := testing.AllocsPerRun(10, func() { d = l.Decide(n, nil) }); allocs > 100 {
-		t.Errorf("an answer made %v allocations", allocs)
+		t.Errorf("Decide() made %v heap allocations, want at most 100", allocs)
 	}
 	if d.Reason != clusterv1.ReasonPortInUse {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// What is its own is not in its way.
+	// A LoadBalancer does not conflict with its own releasing port.
 	n.Ports = []Port{{"TCP", 443}}
 	l.Set(Entry{Name: "10.0.0.7.tcp.443", Address: netip.MustParseAddr("10.0.0.7"), Port: n.Ports[0], Pool: "public", ProxyPool: "edge", Phase: Releasing, Holders: []Holder{{n.Ref, n.Ports}}})
 	if d := l.Decide(n, nil); names(d) != "10.0.0.7.tcp.443" {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 }

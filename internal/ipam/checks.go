@@ -9,20 +9,21 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// checkPool says why the pool may not be used at all.
+// checkPool returns a problem if the LoadBalancer cannot use the pool at all.
 func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 	switch {
 	case pool.Unusable != "":
-		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s can't be used: %s", pool.Name, pool.Unusable)
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s is misconfigured and must be fixed by the Fairlead administrator: %s", pool.Name, pool.Unusable)
 	case pool.Hosts != "" && pool.Hosts != c.ProxyPool:
-		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s has the hosts' addresses of proxy pool %s, and the class's proxies are of pool %s: the hub's operator takes it off the class's addressPools.", pool.Name, pool.Hosts, c.ProxyPool)
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the Fairlead administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
 	case !pool.Admits(c.Owner):
-		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s does not admit namespace %s: the hub's operator mends its spec.use.", pool.Name, c.Namespace)
+		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s is not available to hub namespace %s. Ask the Fairlead administrator to allow it in the pool's spec.allowedConsumers.", pool.Name, c.Namespace)
 	}
 	return nil
 }
 
-// checkFresh says why the pool gives nothing new, whether or not it has a free address.
+// checkNewAllocation returns a problem if the LoadBalancer may not get a new address from the pool.
+// It does not check whether the pool has a free address.
 func (c *chooser) checkFresh(pool *poolState) *diag.Problem {
 	if p := c.checkPool(pool); p != nil {
 		return p
@@ -43,9 +44,9 @@ func (c *chooser) checkFamily(pool *poolState) *diag.Problem {
 	switch {
 	case c.family == AnyFamily:
 	case pool.Hosts != "" && !c.hostsHave(pool.Hosts, c.family):
-		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "The hosts of address pool %s have no %s addresses: %s", pool.Name, c.family, familyFix(c.family))
+		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "The proxy hosts of address pool %s have no %s addresses. %s", pool.Name, c.family, familyFix(c.family))
 	case pool.Hosts == "" && pool.sizeOf(c.family) == 0:
-		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "Address pool %s has no %s addresses: %s", pool.Name, c.family, familyFix(c.family))
+		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "Address pool %s has no %s addresses. %s", pool.Name, c.family, familyFix(c.family))
 	}
 	return nil
 }
@@ -54,33 +55,33 @@ func checkRestoring(pool *poolState) *diag.Problem {
 	if !pool.Restoring {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s grants nothing new while the hub is restored: wait, or name the address that you had.", pool.Name)
+	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses while Fairlead is being restored. Wait, or explicitly request the previous address.", pool.Name)
 }
 
 func familyFix(f Family) string {
-	return fmt.Sprintf("leave %s out, or ask the hub's operator for a pool with a range of it.", f)
+	return fmt.Sprintf("Remove %s from ipFamilies, or ask the Fairlead administrator to add addresses of that family.", f)
 }
 
-// tryJoin shares e, which others hold.
+// tryShare tries to add the LoadBalancer to the existing holders of e.
 func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	foreign := slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
 	whose := "another tenant"
 	if !foreign {
-		whose = "another LoadBalancer of this namespace"
+		whose = "another of your load balancers"
 	}
 	switch {
 	case e.Phase == Moved:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s moved to another hub with its holder: want another, or have the hub's operator delete the Address %s once no other hub serves it.", e.Address, e.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for a load balancer that moved to another hub cluster. Request another address, or ask the Fairlead administrator to delete Address %s once it is unused.", e.Address, e.Name)
 	case e.Phase != Granted:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is still being released by %s: it is granted as soon as every proxy has stopped serving it.", e.Address, whose)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is still being released by %s. It will be allocated once all proxies have stopped serving it.", e.Address, whose)
 	case e.Pool != pool.Name:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s was granted from pool %s before its range moved to pool %s, and nobody joins its holder: want another, or wait until it is released.", e.Address, e.Pool, pool.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s cannot be shared because it was allocated from pool %s before its range moved to pool %s. Request another address, or wait until it is released.", e.Address, e.Pool, pool.Name)
 	case len(e.Holders) >= MaxHolders:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is shared by %d LoadBalancers already, which is the limit: want another.", e.Address, len(e.Holders))
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is already shared by the maximum of %d load balancers. Request another address.", e.Address, len(e.Holders))
 	case e.ProxyPool != c.ProxyPool:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is served by other proxies than those of the class: want another, or choose the other class.", e.Address)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is in use by a load balancer whose class uses different proxies. Request another address, or use the same class.", e.Address)
 	case pool.Share == ShareNone || pool.Share != ShareAny && foreign:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The wanted address %s is held by %s, and pool %s does not share it: want another, or none.", e.Address, whose, pool.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and address pool %s does not allow sharing it. Request another address, or remove the request.", e.Address, whose, pool.Name)
 	}
 	if p := c.checkPorts(e, c.Ports, 0); p != nil {
 		return nil, p
@@ -102,16 +103,18 @@ func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	return []Step{{Change, e.With(c.Ref, c.Ports)}}, nil
 }
 
-// checkSettled says why it gets no port of e that it doesn't have yet: where tenants share addresses, proxies
-// may serve one still for another who gave it up, and whom e names no more.
+// checkApplied returns a problem if tenants may share e and some proxies have not applied its
+// latest version. Those proxies may still route a released port to its previous tenant, so no new
+// port can be allocated on e yet.
 func (c *chooser) checkSettled(pool *poolState, e Entry) *diag.Problem {
 	if pool == nil || pool.Share != ShareAny || c.settled == nil || c.settled(e) {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonPending, "The address %s is shared, and proxies have yet to apply what others changed on it.", e.Address)
+	return diag.Problemf(clusterv1.ReasonPending, "Waiting for the proxies to apply a recent change to the shared address %s.", e.Address)
 }
 
-// checkPorts says why it can't have the ports on e: others hold one, or its quota has no room for that many more.
+// checkPorts returns a problem if another holder of e uses one of the ports, or if the given number
+// of additional ports would exceed the tenant's quota.
 func (c *chooser) checkPorts(e Entry, ports []Port, more int) *diag.Problem {
 	for _, h := range e.Holders {
 		if h.Ref == c.Ref {
@@ -122,7 +125,7 @@ func (c *chooser) checkPorts(e Entry, ports []Port, more int) *diag.Problem {
 			if h.Namespace == c.Namespace {
 				whose = "LoadBalancer " + h.Name
 			}
-			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s: use another port, or another address.", both[0], e.Address, whose)
+			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s. Use another port or address.", both[0], e.Address, whose)
 		}
 	}
 	u := c.usageOf(c.Namespace)
@@ -132,15 +135,17 @@ func (c *chooser) checkPorts(e Entry, ports []Port, more int) *diag.Problem {
 	return nil
 }
 
-// more is what is to be taken beyond what is held: addresses, and grants of a pool, which are those or single ports.
+// usageDelta is the quota that an allocation would consume: the number of new IP addresses and of
+// new pool entries. An entry is a whole address or, in a per-port pool, one port.
 type more struct{ addresses, grants int }
 
-// checkQuota says which bound that much more would break, beside what is claimed.
+// checkQuota returns a problem if m, added to what this decision has already allocated, would
+// exceed the tenant's quota or the pool's per-tenant limit.
 func (c *chooser) checkQuota(pool *poolState, m more) *diag.Problem {
 	u, q := c.usageOf(c.Namespace), c.Owner.Quota
 	newLoadBalancer := 1
 	if len(c.allGranted) > 0 {
-		newLoadBalancer = 0 // what it holds elsewhere stays, or goes right after
+		newLoadBalancer = 0 // A LoadBalancer that holds an address is already counted.
 	}
 	morePorts := len(c.Ports) - c.portsHeld
 	addresses := m.addresses
@@ -158,7 +163,9 @@ func (c *chooser) checkQuota(pool *poolState, m more) *diag.Problem {
 	return c.checkPerTenant(pool, m.grants)
 }
 
-// checkPerTenant leaves out the ports that go for those that come: they count again while they are being released.
+// checkMaxPerTenant returns a problem if the new entries would exceed the pool's per-tenant limit.
+// It ignores ports that this decision releases, so that a tenant at the limit can change ports.
+// Later decisions count those ports until they are freed.
 func (c *chooser) checkPerTenant(pool *poolState, grants int) *diag.Problem {
 	u, what, releasing := c.usageOf(c.Namespace), "addresses", 0
 	held, moved := u.PerPool[pool.Name], u.moved.perPool[pool.Name]
@@ -168,27 +175,28 @@ func (c *chooser) checkPerTenant(pool *poolState, grants int) *diag.Problem {
 		releasing = u.Releasing
 	}
 	if grants > 0 && pool.PerTenant != Unbounded && held+moved+c.claimedOf[pool.Name]+grants-c.leaving[pool.Name] > pool.PerTenant {
-		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The namespace holds %d %s of pool %s%s, and may hold %d: delete a LoadBalancer, or ask the hub's operator for a larger perTenant on the pool%s.",
+		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant holds %d %s of pool %s%s, and the limit is %d. Delete an unused load balancer, or ask the Fairlead administrator to raise the pool's maxPerTenant%s.",
 			held+moved, what, pool.Name, leftBehind(releasing, moved), pool.PerTenant, movedFix(moved))
 	}
 	return nil
 }
 
-// quotaProblem is that have, moved ones and more together are beyond the bound.
+// quotaProblem returns the QuotaExceeded problem for one field of a Tenant's spec.quota.
 func quotaProblem(what string, have, bound, releasing, moved, more int) *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The Tenant has %d %s%s, needs %d more and may have %d: delete a LoadBalancer, or ask the hub's operator for a larger spec.quota.%s%s.",
+	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant has %d %s%s and needs %d more, but its quota is %d. Delete an unused load balancer, or ask the Fairlead administrator to raise the tenant's spec.quota.%s%s.",
 		have+moved, strings.ToLower(what), leftBehind(releasing, moved), more, bound, what, movedFix(moved))
 }
 
-// leftBehind says how many of those that count are in nobody's use.
+// describeInactive returns a note for quota messages about allocations that count against the quota
+// although the tenant no longer uses them, or "" if there are none.
 func leftBehind(releasing, moved int) string {
 	switch {
 	case releasing > 0 && moved > 0:
-		return fmt.Sprintf(" (%d of them being released, %d moved to another hub)", releasing, moved)
+		return fmt.Sprintf(" (%d of them being released, %d moved to another hub cluster)", releasing, moved)
 	case releasing > 0:
 		return fmt.Sprintf(" (%d of them being released)", releasing)
 	case moved > 0:
-		return fmt.Sprintf(" (%d of them moved to another hub)", moved)
+		return fmt.Sprintf(" (%d of them moved to another hub cluster)", moved)
 	}
 	return ""
 }
@@ -197,7 +205,7 @@ func movedFix(moved int) string {
 	if moved == 0 {
 		return ""
 	}
-	return ", or to delete the Addresses that moved once no other hub serves them"
+	return " or to delete the Addresses that moved once they are unused"
 }
 
 func list(names []string) string {

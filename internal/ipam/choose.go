@@ -9,27 +9,29 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// MaxHolders of one address, and MaxPorts of one holder on it: an Address names no more.
+// MaxHolders and MaxPorts are the Address API's limits on the holders of an address and on the
+// ports of each holder.
 const (
 	MaxHolders = 64
 	MaxPorts   = 100
 )
 
-// chooser decides one LoadBalancer's addresses, a family at a time.
+// chooser holds the state of one Decide call. It chooses a LoadBalancer's addresses one IP family
+// at a time.
 type chooser struct {
 	*Ledger
 	Needs
 	settled func(Entry) bool
 
 	allGranted, allReleasing []Entry
-	portsHeld                int // different ones, on all addresses
+	portsHeld                int // number of distinct ports across all of the LoadBalancer's addresses
 
-	family Family // the one that is being decided
-	// What families before this one take beyond what is held: addresses, and grants by pool.
+	family Family // the family that is being decided
+	// newAddresses and newEntries (by pool) count what this decision has allocated so far.
 	claimed   int
 	claimedOf map[string]int
-	leaving   map[string]int // ports that it gives up for what it takes, by pool
-	note      *diag.Problem  // the first wish that is not fulfilled
+	leaving   map[string]int // number of ports that this decision releases, by pool
+	note      *diag.Problem  // the first part of the request that could not be satisfied
 }
 
 func (c *chooser) remember(p *diag.Problem) {
@@ -43,8 +45,9 @@ func (c *chooser) claim(pool string, m more) {
 	c.claimedOf[pool] += m.grants
 }
 
-// one decides the address of one family: one step, or one for each port where these are granted by themselves. Without any it
-// has to wait, for the reason returned; with some, the reason says which wish is not fulfilled.
+// chooseFamily chooses the address for one IP family. It returns one step, or one step per port in
+// a per-port pool. If there are no steps, the problem explains why the LoadBalancer must wait.
+// Otherwise a non-nil problem describes the unsatisfied part of the request.
 func (c *chooser) one(f Family) ([]Step, *diag.Problem) {
 	c.family = f
 	var granted []Entry
@@ -70,12 +73,13 @@ func (c *chooser) one(f Family) ([]Step, *diag.Problem) {
 	return c.fresh()
 }
 
-// wishes are the wanted addresses of the family.
+// requested returns the requested addresses of the current family.
 func (c *chooser) wishes() []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(c.Wanted), func(a netip.Addr) bool { return !c.family.Has(a) })
 }
 
-// held is for a family of which it has an address.
+// keepOrReplace handles a family in which the LoadBalancer already has an address. It keeps that
+// address unless a different one is requested and available.
 func (c *chooser) held(granted []Entry) ([]Step, *diag.Problem) {
 	wishes := c.wishes()
 	kept := granted[0]
@@ -101,27 +105,27 @@ func (c *chooser) held(granted []Entry) ([]Step, *diag.Problem) {
 	}
 	s, note := keep()
 	if note == nil {
-		note = diag.Problemf(refusal.Reason, "%s Meanwhile the LoadBalancer keeps %s.", refusal.Message, c.place(kept))
+		note = diag.Problemf(refusal.Reason, "%s Meanwhile, the load balancer keeps %s.", refusal.Message, c.place(kept))
 	}
 	return s, note
 }
 
-// meets says that an entry is what one of the wishes asks for.
+// satisfies reports whether e provides one of the requested addresses.
 func (c *chooser) meets(wishes []netip.Addr, e Entry) bool {
 	return slices.ContainsFunc(wishes, func(a netip.Addr) bool {
 		return a == e.Address || e.OfHosts() && slices.Contains(c.hosts[e.ProxyPool], a)
 	})
 }
 
-// place names the address of an entry to people.
+// describeAddress formats the address of e for a message.
 func (c *chooser) place(e Entry) string {
 	if e.OfHosts() {
-		return "the addresses of the proxies' hosts"
+		return "the addresses of the proxy hosts"
 	}
 	return e.Address.String()
 }
 
-// keep is for an address that stays: its ports may have changed.
+// keep retains the address of e and updates the LoadBalancer's ports on it.
 func (c *chooser) keep(e Entry) (Step, *diag.Problem) {
 	s := Step{Keep, e}
 	if e.ByPort() {
@@ -142,20 +146,21 @@ func (c *chooser) keep(e Entry) (Step, *diag.Problem) {
 	return s, note
 }
 
-// checkProxies says that others than the class's proxies serve what is held.
+// checkProxies returns a problem if e was allocated for a proxy pool that the class no longer uses.
 func (c *chooser) checkProxies(e Entry) *diag.Problem {
 	if e.ProxyPool == c.ProxyPool {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonNotServed, "The class's proxies changed from pool %s to pool %s after %s was granted: change the class back, or delete the LoadBalancer and create it again.",
+	return diag.Problemf(clusterv1.ReasonNotServed, "The load balancer class changed from proxy pool %s to %s after %s was allocated. Recreate the load balancer, or ask the Fairlead administrator to revert the class.",
 		e.ProxyPool, c.ProxyPool, e.What())
 }
 
-// portsOn returns which of its ports it gets on e, of which it has some already, and why not all. What
-// others hold costs those ports alone. Where the quota is too small it keeps what it has and still needs.
+// portsOn returns the ports that the LoadBalancer gets on an address it already holds, and a
+// problem if it does not get all requested ports. Ports of other holders are skipped. If the quota
+// is exceeded, it keeps only those current ports that it still requests.
 func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *diag.Problem) {
 	if p := c.checkFrozen(e.Pool); p != nil && len(intersect(has, c.Ports)) < len(has) {
-		return has, p // What it wants no more may be what runs: the proxies that serve it would have it adopted again.
+		return has, p // Frozen proxies may still serve the removed ports and would claim them back.
 	}
 	note := c.checkPorts(e, c.Ports, 0)
 	ports := c.Ports
@@ -188,7 +193,7 @@ func intersect(a, b []Port) []Port {
 	return out
 }
 
-// portsOf are the different ports that a LoadBalancer has on those entries.
+// portsOf returns the distinct ports that a LoadBalancer holds in the entries.
 func portsOf(r Ref, entries []Entry) []Port {
 	var out []Port
 	for _, e := range entries {
@@ -201,7 +206,8 @@ func portsOf(r Ref, entries []Entry) []Port {
 	return SortPorts(out)
 }
 
-// tryWishes tries what is wanted by name; neither action nor reason: nothing is.
+// tryRequested allocates the first available requested address, or returns the first problem. It
+// returns nil, nil if no address of the current family is requested.
 func (c *chooser) tryWishes() ([]Step, *diag.Problem) {
 	var first *diag.Problem
 	for _, want := range c.wishes() {
@@ -226,16 +232,16 @@ func (c *chooser) tryWish(want netip.Addr) ([]Step, *diag.Problem) {
 	}
 	pool, _, _ := c.poolAt(want)
 	if hosts := c.poolOfHost(want); pool == nil && hosts != nil {
-		return c.freshPorts(hosts, true) // no choice: all hosts' addresses are granted together
+		return c.freshPorts(hosts, true) // Host ports are always allocated on all hosts at once.
 	}
 	if pool == nil || !slices.Contains(c.Pools, pool.Name) {
-		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The wanted address %s is in none of the address pools that the LoadBalancer may use (%s): want another, or none.", want, list(c.Pools))
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The requested address %s is not in any address pool available to this load balancer (%s). Request another address, or remove the request.", want, list(c.Pools))
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
 	if c.Owner.Tenant != "" && !pool.Requestable && !pool.Restoring {
-		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Pool %s does not let tenants choose addresses: leave %s out, or ask the hub's operator to set requestable on the pool.", pool.Name, want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the Fairlead administrator to set requestable on the pool.", pool.Name, want)
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)
@@ -244,7 +250,7 @@ func (c *chooser) tryWish(want netip.Addr) ([]Step, *diag.Problem) {
 		return c.tryJoin(pool, e)
 	}
 	if c.isHeld(want) {
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "Ports of the wanted address %s are held by others: want another, or none.", want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "Other load balancers use ports of the requested address %s. Request another address, or remove the request.", want)
 	}
 	if p := c.checkQuota(pool, more{1, 1}); p != nil {
 		return nil, p
@@ -255,7 +261,8 @@ func (c *chooser) tryWish(want netip.Addr) ([]Step, *diag.Problem) {
 	return c.create(pool, want), nil
 }
 
-// tryReturn gives a Releasing entry back to its own holder, if its pool has it still; one port with all others of the address that it asks for.
+// tryReclaim gives a Releasing entry back to its last holder if the pool still contains it. For a
+// per-port entry, it allocates all requested ports on the same address. It returns nil on failure.
 func (c *chooser) tryReturn(e Entry) []Step {
 	pool := c.pools[e.Pool]
 	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Admits(c.Owner) || !pool.has(e) || c.gone(e) {
@@ -276,22 +283,23 @@ func (c *chooser) tryReturn(e Entry) []Step {
 	}
 	ports := c.Ports
 	if had := intersect(e.Holders[0].Ports, ports); len(had) < len(ports) && (c.checkSettled(pool, e) != nil || c.checkFrozen(pool.Name) != nil) {
-		ports = had // the others come later
+		ports = had // A later decision adds the new ports.
 	}
 	e = e.With(c.Ref, ports)
 	e.Phase = Granted
 	return []Step{{Change, e}}
 }
 
-// fresh gives the lowest free address of the first pool that has one; IPv4 first where either family will do.
+// allocateNew allocates the lowest free address of the first pool that has one. It prefers IPv4 if
+// either family is acceptable.
 func (c *chooser) fresh() ([]Step, *diag.Problem) {
 	if len(c.Pools) == 0 {
-		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "The class names no address pools: the hub's operator adds some to its addressPools.")
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "The load balancer class has no address pools. Ask the Fairlead administrator to add one to the class's addressPools.")
 	}
 	var best *diag.Problem
 	for _, name := range c.Pools {
 		pool := c.pools[name]
-		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist: the hub's operator creates it, or mends the class.", name)
+		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist. Ask the Fairlead administrator to create it or fix the load balancer class.", name)
 		switch {
 		case pool != nil && pool.ByPort:
 			var s []Step
@@ -315,9 +323,9 @@ func (c *chooser) fresh() ([]Step, *diag.Problem) {
 	}
 	switch {
 	case best.Reason == clusterv1.ReasonPoolNotAllowed && c.Owner.Tenant == "":
-		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s belongs to no Tenant and no address pool of the class (%s) names it: the hub's operator sets use.namespaceSelector on a pool.", c.Namespace, list(c.Pools))
+		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s does not belong to a Tenant, and none of the class's address pools (%s) allows it. Ask the Fairlead administrator to set allowedConsumers.namespaceSelector on a pool.", c.Namespace, list(c.Pools))
 	case best.Reason == clusterv1.ReasonFamilyNotInPool && len(c.Pools) > 1:
-		best = diag.Problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses: %s", list(c.Pools), c.family, familyFix(c.family))
+		best = diag.Problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses. %s", list(c.Pools), c.family, familyFix(c.family))
 	}
 	return nil, best
 }
@@ -338,10 +346,11 @@ func (c *chooser) exhausted(pool *poolState) *diag.Problem {
 	if n := c.CountsOf(pool.Name).Releasing; n > 0 {
 		releasing = fmt.Sprintf(" (%d are being released)", n)
 	}
-	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s: delete a LoadBalancer, or ask the hub's operator to extend the pool. An address is granted as soon as one is free.", pool.Name, what, releasing)
+	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s. Delete an unused load balancer, or ask the Fairlead administrator to extend the pool. Allocation is retried automatically.", pool.Name, what, releasing)
 }
 
-// rank says which of several pools' reasons helps most: the one that is nearest to a grant.
+// rank orders failure reasons by how close the allocation came to succeeding. If all pools fail,
+// the highest-ranked reason is reported.
 func rank(reason string) int {
 	return slices.Index([]string{
 		clusterv1.ReasonPoolNotFound, clusterv1.ReasonNotSupported, clusterv1.ReasonPoolNotAllowed, clusterv1.ReasonFamilyNotInPool,

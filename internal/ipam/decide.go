@@ -8,52 +8,57 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// Action is what is to be done to the ledger.
+// Action is the operation to perform on an entry.
 type Action string
 
 const (
-	// Keep: the LoadBalancer holds Entry as it is.
+	// Keep leaves the entry unchanged.
 	Keep Action = "Keep"
-	// Create: Entry is new.
+	// Create adds a new entry.
 	Create Action = "Create"
-	// Change: an entry of this name exists and becomes Entry.
+	// Update replaces the existing entry with the same name.
 	Change Action = "Change"
 )
 
-// Step is what becomes of one address.
+// Step is the desired state of one entry and the action that produces it.
 type Step struct {
 	Action Action
 	Entry  Entry
 }
 
-// Decision is what a LoadBalancer gets.
+// Decision is the result of [Allocations.Decide].
 type Decision struct {
-	// Steps are one an address, or one a port where these are granted by themselves; the primary family's first. None: nothing can be granted now, it waits.
+	// Steps has one step per address, or per port in a per-port pool, starting with the primary
+	// family. It is empty if the LoadBalancer must wait.
 	Steps []Step
-	// Surplus are further entries of the LoadBalancer, to be given up once Steps are written.
+	// Surplus lists the entries that the LoadBalancer no longer needs. The caller releases them after
+	// writing Steps.
 	Surplus []Entry
-	// Short says that it has not all the families that it can't do without.
+	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	Short bool
-	// Reason and Message say why it waits or, beside Steps, which wish is not fulfilled:
-	// a condition reason, and cause, then fix. They never name another tenant's objects.
+	// Reason and Message explain why the request is not fully satisfied, for use in a condition. They
+	// never name another tenant's objects.
 	Reason, Message string
 }
 
-// Waits tells whether nothing is granted.
+// IsPending reports whether the LoadBalancer must wait for an address.
 func (d *Decision) Waits() bool { return len(d.Steps) == 0 }
 
-// Keeps tells whether nothing is to be written.
+// IsUnchanged reports whether the LoadBalancer has an address and no step requires a write.
 func (d *Decision) Keeps() bool {
 	return len(d.Steps) > 0 && !slices.ContainsFunc(d.Steps, func(s Step) bool { return s.Action != Keep })
 }
 
-// Decide says what n gets. It changes nothing: the caller Sets what it carries out.
-// Grants stick: a LoadBalancer that holds an address keeps it, unless it wants
-// another by name, or of another family, and can have that. Where all its
-// families are required it gets the first one with the last, so that two never wait for each other.
+// Decide chooses the addresses for a request. It does not modify the allocations; the caller
+// applies the steps with Set.
 //
-// settled says of an entry of a pool whose addresses tenants share whether every proxy has applied what was
-// changed on it: before, nobody gets another port of it. Nil: all have.
+// A LoadBalancer keeps its address unless it requests another address or family that is available.
+// If both families are required, it gets both or neither, so that two LoadBalancers cannot deadlock
+// by holding one each.
+//
+// For an address that tenants may share, applied reports whether all proxies have applied the
+// entry's latest version. No new port is allocated on it until they have. A nil function skips this
+// check.
 func (l *Ledger) Decide(n Needs, settled func(Entry) bool) Decision {
 	n.Ports = SortPorts(n.Ports)
 	c := &chooser{Ledger: l, Needs: n, settled: settled, claimedOf: map[string]int{}, leaving: map[string]int{}}
@@ -83,9 +88,9 @@ func (l *Ledger) Decide(n Needs, settled func(Entry) bool) Decision {
 	for _, f := range append(families, gone...) {
 		if slices.Contains(gone, f) {
 			if len(d.Steps) > 0 {
-				continue // its pool has that family no more, and the other will do
+				continue // The proxy hosts lost this family, and the other family is sufficient.
 			}
-			clear(c.leaving) // it stays
+			clear(c.leaving) // There is no replacement, so the old ports are not released.
 		}
 		s, p := c.one(f)
 		switch {
@@ -106,8 +111,10 @@ func (l *Ledger) Decide(n Needs, settled func(Entry) bool) Decision {
 	return c.noted(d)
 }
 
-// present parts the families of which it can do without one into those that it may have and those that it has on hosts which have
-// them no more, and wants no other address of. What it has of these isn't counted: it goes where another is granted.
+// partitionFamilies splits the families of a request that prefers dual-stack. A family is gone if
+// the LoadBalancer holds only host ports in it, no proxy host has that family anymore, and no
+// specific address is requested. Those ports are excluded from the per-tenant limit because they
+// are released once the other family is allocated.
 func (c *chooser) present(families []Family) (present, gone []Family) {
 	if c.Required || len(families) < 2 {
 		return families, nil
@@ -127,7 +134,8 @@ func (c *chooser) present(families []Family) (present, gone []Family) {
 	return present, gone
 }
 
-// wanting is the decision where a family can't be had that must be: what is held stays, and nothing else is granted.
+// keepExisting returns the decision for a request whose required family is unavailable. The
+// LoadBalancer keeps its current addresses and gets no new ones.
 func (c *chooser) wanting(d Decision, missing *diag.Problem) Decision {
 	d.Steps = slices.DeleteFunc(d.Steps, func(s Step) bool {
 		return !slices.ContainsFunc(c.allGranted, func(e Entry) bool { return e.Name == s.Entry.Name })
@@ -146,7 +154,7 @@ func (c *chooser) wanting(d Decision, missing *diag.Problem) Decision {
 			names = append(names, name)
 		}
 	}
-	c.note = diag.Problemf(missing.Reason, "%s Meanwhile the LoadBalancer keeps %s.", missing.Message, list(names))
+	c.note = diag.Problemf(missing.Reason, "%s Meanwhile, the load balancer keeps %s.", missing.Message, list(names))
 	d.Short = true
 	return c.noted(d)
 }
@@ -158,17 +166,17 @@ func (c *chooser) noted(d Decision) Decision {
 	return d
 }
 
-// strayWish says which wanted address is of none of the families.
+// checkRequestedFamilies returns a problem if a requested address belongs to none of the families.
 func strayWish(wanted []netip.Addr, families []Family) *diag.Problem {
 	for _, a := range wanted {
 		if !slices.ContainsFunc(families, func(f Family) bool { return f.Has(a) }) {
-			return diag.Problemf(clusterv1.ReasonInvalid, "The wanted address %s is of family %s, which the LoadBalancer's families leave out: add it to ipFamilies, or want another address.", a, FamilyOf(a))
+			return diag.Problemf(clusterv1.ReasonInvalid, "The requested address %s is of family %s, which is not listed in ipFamilies. Add the family, or request another address.", a, FamilyOf(a))
 		}
 	}
 	return nil
 }
 
-// without are the entries that no step is about.
+// without returns the entries that do not appear in steps.
 func without(entries []Entry, steps []Step) []Entry {
 	var out []Entry
 	for _, e := range entries {

@@ -1,11 +1,10 @@
-// Package ipam turns what a LoadBalancer needs, the AddressPools in their order
-// and the ledger of Addresses into a Decision: keep, create, join, change or
-// return a line of the ledger, or wait, with a reason for people.
+// Package ipam decides which IP addresses and ports a LoadBalancer gets.
 //
-// It is pure: it calls nothing and knows no clock. The Ledger is an index over
-// the Addresses that the API server holds (or will hold in a moment: what was
-// decided is Set at once, so that the next decision sees it). Equal ledgers
-// give equal decisions, in whatever order they were filled. Free addresses are
-// found without a scan: each pool remembers up to where everything was held,
-// and a heap of what was freed below.
+// [Allocations] is an in-memory index of the AddressPools and Address objects. Given a [Request],
+// it returns a [Decision] that lists the Address objects to keep, create, update or release, or
+// explains why the LoadBalancer must wait. The caller applies each decision to the index before
+// writing it to the API server, so that the next decision sees it.
+//
+// The package does no I/O and never reads the clock. Decisions depend only on the contents of the
+// index, not on the order in which entries were added.
 package ipam

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// of asks for families; required as its policy says.
+// withFamilies returns a function that sets the IP families of a request.
 func of(required bool, families ...Family) func(*Needs) {
 	return func(n *Needs) { n.Families, n.Required = families, required }
 }
@@ -57,10 +57,10 @@ func TestFamilies(t *testing.T) {
 		"both required":                    {pools: [][]string{{v4}, {v6}}, needs: of(true, IPv4, IPv6), want: "192.0.2.0 fd00::"},
 		"both required, one in no pool":    {pools: [][]string{{v4}}, needs: of(true, IPv4, IPv6), reason: clusterv1.ReasonFamilyNotInPool, says: "public has no IPv6"},
 		"both required, no quota for two":  {pools: [][]string{{v4, v6}}, needs: of(true, IPv4, IPv6), quota: 1, reason: clusterv1.ReasonQuotaExceeded, says: "needs 2 more"},
-		"a wish of another family": {pools: [][]string{{v4, v6}}, needs: func(n *Needs) {
+		"requested address of another family": {pools: [][]string{{v4, v6}}, needs: func(n *Needs) {
 			n.Families, n.Wanted = []Family{IPv4}, []netip.Addr{netip.MustParseAddr("fd00::1")}
 		}, reason: clusterv1.ReasonInvalid, says: "fd00::1 is of family IPv6"},
-		"a wish of one family": {pools: [][]string{{v4, v6}}, needs: func(n *Needs) {
+		"requested address for one of two families": {pools: [][]string{{v4, v6}}, needs: func(n *Needs) {
 			n.Families, n.Wanted = []Family{IPv4, IPv6}, []netip.Addr{netip.MustParseAddr("fd00::1")}
 		}, want: "192.0.2.0 fd00::1"},
 	} {
@@ -84,13 +84,13 @@ func TestFamilies(t *testing.T) {
 				t.Errorf("got %q, %s %q, want %q, %s", got, d.Reason, d.Message, c.want, c.reason)
 			}
 			if again := l.Decide(n, nil); c.want != "" && (!again.Keeps() || addressesOf(again) != c.want || again.Reason != c.reason) {
-				t.Errorf("decided again, it is %+v", again)
+				t.Errorf("second Decide() = %+v, want no change", again)
 			}
 		})
 	}
 }
 
-// TestBothOrNone: who requires both families holds none while one is missing, so that two never wait for each other.
+// Two LoadBalancers that require both families must not deadlock by holding one each.
 func TestBothOrNone(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/31", "fd00::/128")})
@@ -100,21 +100,21 @@ func TestBothOrNone(t *testing.T) {
 		return n
 	}
 	if d := carryOut(l, both("first")); addressesOf(d) != "192.0.2.0 fd00::" {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	d := carryOut(l, both("second"))
 	if !d.Waits() || d.Reason != clusterv1.ReasonPoolExhausted || !strings.Contains(d.Message, "pool public has no free IPv6 address") {
-		t.Errorf("%+v", d)
+		t.Errorf("unexpected decision: %+v", d)
 	}
 	if c := l.CountsOf("public"); c.Granted != 2 {
-		t.Errorf("%d are granted", c.Granted)
+		t.Errorf("got %d allocated addresses, want 2", c.Granted)
 	}
 	one := needs("a", "third", 80)
 	of(false, IPv4)(&one)
 	carryOut(l, one)
 	of(true, IPv4, IPv6)(&one)
 	if d := carryOut(l, one); addressesOf(d) != "192.0.2.1" || !d.Short || d.Reason != clusterv1.ReasonPoolExhausted || !strings.Contains(d.Message, "keeps 192.0.2.1") {
-		t.Errorf("what it has is kept meanwhile: %+v", d)
+		t.Errorf("got %+v, want the current address to be kept", d)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestFamiliesChange(t *testing.T) {
 		{of(false, IPv4), "192.0.2.0", ""},
 		{of(true, IPv4, IPv6), "192.0.2.0 fd00::", ""},
 		{of(false, IPv6), "fd00::", "192.0.2.0"},
-		{of(false, IPv6, IPv4), "fd00:: 192.0.2.0", ""}, // it returns at once
+		{of(false, IPv6, IPv4), "fd00:: 192.0.2.0", ""}, // The releasing address is reclaimed immediately.
 		{of(false, AnyFamily), "fd00::", "192.0.2.0"},
 	} {
 		c.change(&n)
@@ -142,10 +142,10 @@ func TestFamiliesChange(t *testing.T) {
 			given = append(given, e.Address.String())
 		}
 		if addressesOf(d) != c.want || strings.Join(given, " ") != c.given || d.Reason != "" {
-			t.Errorf("%v: %s, gave up %s, %s %s; want %s and %s", n.Families, addressesOf(d), given, d.Reason, d.Message, c.want, c.given)
+			t.Errorf("%v: got %s, released %s, %s %s; want %s, released %s", n.Families, addressesOf(d), given, d.Reason, d.Message, c.want, c.given)
 		}
 		if u := l.UsageOf("a"); u.LoadBalancers != 1 || u.Ports != 2 {
-			t.Errorf("%v: counted as %+v", n.Families, u)
+			t.Errorf("%v: usage = %+v, want 1 LoadBalancer and 2 ports", n.Families, u)
 		}
 	}
 }
@@ -159,17 +159,17 @@ func TestSharedAddressWaitsUntilProxiesHaveSettled(t *testing.T) {
 	carryOut(l, holder)
 	joins.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
 	if d := l.Decide(joins, func(Entry) bool { return false }); !d.Waits() || d.Reason != clusterv1.ReasonPending {
-		t.Errorf("%+v", d)
+		t.Errorf("unexpected decision: %+v", d)
 	}
 	own := joins
 	own.Wanted = nil
 	carryOut(l, own)
 	if d := l.Decide(joins, func(Entry) bool { return false }); !d.Keeps() || addressesOf(d) != "192.0.2.1" || d.Reason != clusterv1.ReasonPending {
-		t.Errorf("what it has is kept meanwhile: %+v", d)
+		t.Errorf("got %+v, want the current address to be kept", d)
 	}
 	d := carryOut(l, joins)
 	if addressesOf(d) != "192.0.2.0" || len(d.Surplus) != 1 {
-		t.Fatalf("%+v", d)
+		t.Fatalf("unexpected decision: %+v", d)
 	}
 	e, _ := l.Get("192.0.2.0")
 	got := ""
@@ -181,8 +181,8 @@ func TestSharedAddressWaitsUntilProxiesHaveSettled(t *testing.T) {
 	}
 }
 
-// TestDualStackKeepsItsPromises: whatever LoadBalancers ask for and give up, of each family one holds at most
-// one address, of its families only, all of them where they are required, and the sums are right.
+// After any sequence of requests and releases, a LoadBalancer holds at most one address per
+// requested family and has all required families, and the usage counters are correct.
 func TestDualStackKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
@@ -192,7 +192,7 @@ func TestDualStackKeepsItsPromises(t *testing.T) {
 		quota := Quota{rapid.IntRange(-1, 3).Draw(t, "lbs"), rapid.IntRange(-1, 5).Draw(t, "addresses"), rapid.IntRange(-1, 4).Draw(t, "ports")}
 		choices := []func(*Needs){of(false, IPv4), of(false, IPv6), of(false, IPv4, IPv6), of(true, IPv6, IPv4), of(false)}
 		t.Repeat(map[string]func(*rapid.T){
-			"ask": func(*rapid.T) {
+			"request": func(*rapid.T) {
 				n := needs(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "name"))
 				n.Owner.Quota = quota
 				n.Ports = []Port{{rapid.SampledFrom([]string{"TCP", "UDP"}).Draw(t, "protocol"), rapid.Int32Range(80, 82).Draw(t, "port")}}
@@ -200,13 +200,13 @@ func TestDualStackKeepsItsPromises(t *testing.T) {
 				before, was := len(l.HeldBy(n.Ref)), l.UsageOf(n.Namespace)
 				d := carryOut(l, n)
 				if n.Required && !d.Short && len(d.Steps) == 1 || d.Waits() && before > len(l.HeldBy(n.Ref)) {
-					t.Fatalf("required %t of %v: %+v", n.Required, n.Families, d)
+					t.Fatalf("incomplete allocation (required %t, families %v): %+v", n.Required, n.Families, d)
 				}
 				seen := map[Family]bool{}
 				for _, s := range d.Steps {
 					f := FamilyOf(s.Entry.Address)
 					if seen[f] || len(n.Families) > 0 && !slices.Contains(n.Families, f) && !d.Short {
-						// A family that isn't asked for any more stays only until the other is there.
+						// A family that is no longer requested is kept only until its replacement is available.
 						if d.Reason == "" {
 							t.Fatalf("%v: %+v", n.Families, d)
 						}
@@ -216,10 +216,10 @@ func TestDualStackKeepsItsPromises(t *testing.T) {
 				if u := l.UsageOf(n.Namespace); quota.Addresses >= 0 && u.Addresses > max(quota.Addresses, was.Addresses) ||
 					quota.LoadBalancers >= 0 && u.LoadBalancers > max(quota.LoadBalancers, was.LoadBalancers) ||
 					p.PerTenant >= 0 && u.PerPool["public"] > max(p.PerTenant, was.PerPool["public"]) {
-					t.Fatalf("%+v of %+v and %d", u, quota, p.PerTenant)
+					t.Fatalf("usage %+v exceeds quota %+v or per-tenant limit %d", u, quota, p.PerTenant)
 				}
 			},
-			"give up": func(*rapid.T) {
+			"release": func(*rapid.T) {
 				all := l.All()
 				if len(all) == 0 {
 					return
@@ -240,7 +240,7 @@ func TestDualStackKeepsItsPromises(t *testing.T) {
 				for _, ns := range []string{"a", "b"} {
 					a, b := l.UsageOf(ns), rebuilt.UsageOf(ns)
 					if a.LoadBalancers != b.LoadBalancers || a.Addresses != b.Addresses || a.Ports != b.Ports || a.Releasing != b.Releasing {
-						t.Fatalf("%s: counted step by step %+v, at once %+v", ns, a, b)
+						t.Fatalf("%s: incremental usage = %+v, want %+v", ns, a, b)
 					}
 				}
 			},

@@ -6,11 +6,11 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// SetFrozen replaces the pools that are frozen. From them nobody gets an address or a port that the ledger doesn't give
-// it already, and nobody loses one.
+// SetFrozen replaces the set of frozen pools, each with the problem to report. Decide neither
+// allocates nor releases addresses or ports in a frozen pool.
 func (l *Ledger) SetFrozen(pools map[string]diag.Problem) { l.frozen = pools }
 
-// PoolsServedBy returns the pools of which proxies of a pool of proxies serve addresses.
+// PoolsServedBy returns the address pools that have entries served by the proxy pool.
 func (l *Ledger) PoolsServedBy(proxyPool string) []string {
 	var out []string
 	for name, p := range l.pools {
@@ -21,7 +21,7 @@ func (l *Ledger) PoolsServedBy(proxyPool string) []string {
 	return out
 }
 
-// Restoring returns the pools that are being restored.
+// RestoringPools returns the names of the pools that are being restored.
 func (l *Ledger) Restoring() []string {
 	var out []string
 	for name, p := range l.pools {
@@ -32,8 +32,8 @@ func (l *Ledger) Restoring() []string {
 	return out
 }
 
-// PoolOf names the pool that may grant it: the one whose own ranges hold the address or, of those that have the hosts'
-// addresses, the first by name that has the port, else the first.
+// PoolOf returns the name of the pool whose ranges contain w. For a host port, it returns the
+// alphabetically first pool for those hosts, preferring pools whose port range contains the port.
 func (l *Ledger) PoolOf(w What) (string, bool) {
 	if w.Hosts == "" {
 		p, _, _ := l.poolAt(w.Address)
@@ -60,20 +60,22 @@ func (l *Ledger) PoolOf(w What) (string, bool) {
 	return "", false
 }
 
-// IgnoresSilent says whether a pool takes what silent proxies serve for not served.
+// IgnoresUnreachable reports whether the pool assumes that unreachable proxies have stopped
+// serving.
 func (l *Ledger) IgnoresSilent(pool string) bool {
 	p := l.pools[pool]
 	return p != nil && p.IgnoreSilent
 }
 
-// Claim is what a proxy says that it serves against the ledger, since the hub changed.
+// Claim is a proxy's report that it serves an address for a LoadBalancer although the Address
+// objects do not record this. Proxies report claims after a hub restore or replacement.
 type Claim struct {
 	Proxy, ProxyPool string
 	What             What
 	Holder           Holder
 }
 
-// checkFrozen says why the pool gives nothing new now; nil: it does.
+// checkFrozen returns a problem if the pool is frozen.
 func (l *Ledger) checkFrozen(pool string) *diag.Problem {
 	if f, frozen := l.frozen[pool]; frozen {
 		return new(f)
@@ -81,7 +83,8 @@ func (l *Ledger) checkFrozen(pool string) *diag.Problem {
 	return nil
 }
 
-// given is the surplus that may be given up: of a pool that is frozen or being restored, nothing is. What runs may be just that.
+// releasable returns surplus, or nil if the LoadBalancer has an entry in a pool that is frozen or
+// being restored. In that case the surplus entries may be the ones that carry traffic.
 func (c *chooser) given(surplus []Entry) []Entry {
 	for _, e := range c.allGranted {
 		if p := c.pools[e.Pool]; c.checkFrozen(e.Pool) != nil || p != nil && p.Restoring {

@@ -20,7 +20,7 @@ func TestWhileFrozenNothingNewIsGranted(t *testing.T) {
 	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 
 	more := needs("a", "held", 80, 81)
-	wish := needs("b", "wish", 80)
+	wish := needs("b", "specific", 80)
 	wish.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.5")}
 	join := needs("a", "join", 90)
 	join.Wanted = []netip.Addr{held.Entry.Address}
@@ -31,13 +31,13 @@ func TestWhileFrozenNothingNewIsGranted(t *testing.T) {
 		want Action
 		says string
 	}{
-		"a new one waits":                 {needs("b", "new", 80), wait, "HubChanged"},
-		"a wish waits":                    {wish, wait, "HubChanged"},
-		"one that would join waits":       {join, wait, "HubChanged"},
-		"who holds one keeps it":          {needs("a", "held", 80), Keep, ""},
-		"and gets no more ports":          {more, Keep, "HubChanged"},
-		"what is Releasing may come back": {needs("a", "going", 80), Change, ""},
-		"another pool grants":             {elsewhere, Create, ""},
+		"new LoadBalancer waits":         {needs("b", "new", 80), wait, "HubChanged"},
+		"requested address waits":        {wish, wait, "HubChanged"},
+		"sharing waits":                  {join, wait, "HubChanged"},
+		"holder keeps its address":       {needs("a", "held", 80), Keep, ""},
+		"holder gets no new ports":       {more, Keep, "HubChanged"},
+		"releasing address is reclaimed": {needs("a", "going", 80), Change, ""},
+		"other pool still allocates":     {elsewhere, Create, ""},
 	} {
 		if got := decide(l, c.n); got.Action != c.want || got.Reason != c.says {
 			t.Errorf("%s: %+v", name, got)
@@ -45,7 +45,7 @@ func TestWhileFrozenNothingNewIsGranted(t *testing.T) {
 	}
 	l.SetFrozen(nil)
 	if got := decide(l, needs("b", "new", 80)); got.Action != Create {
-		t.Errorf("settled again: %+v", got)
+		t.Errorf("after unfreezing: got %+v, want Create", got)
 	}
 }
 
@@ -57,15 +57,15 @@ func TestWhileFrozenSurplusStays(t *testing.T) {
 	}
 	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 	if d := l.Decide(needs("a", "x", 80), nil); len(d.Surplus) != 0 {
-		t.Errorf("given up: %v", d.Surplus)
+		t.Errorf("surplus = %v, want none", d.Surplus)
 	}
 	l.SetFrozen(nil)
 	if d := l.Decide(needs("a", "x", 80), nil); len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.2" {
-		t.Errorf("the oldest stays: %v", d.Surplus)
+		t.Errorf("surplus = %v, want only the newer address", d.Surplus)
 	}
 }
 
-// TestFrozenLedgerOnlyKeeps: whatever is asked of frozen pools, no entry gets a holder or a port that it hadn't, and none is given up.
+// No request adds a holder or a port to a frozen pool, or releases one of its entries.
 func TestFrozenLedgerOnlyKeeps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
@@ -77,7 +77,7 @@ func TestFrozenLedgerOnlyKeeps(t *testing.T) {
 					n.Ports = append(n.Ports, Port{"TCP", p})
 				}
 			}
-			if rapid.Bool().Draw(t, "wish") {
+			if rapid.Bool().Draw(t, "specific") {
 				n.Wanted = []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(rapid.IntRange(0, 5).Draw(t, "wanted"))})}
 			}
 			return n
@@ -94,7 +94,7 @@ func TestFrozenLedgerOnlyKeeps(t *testing.T) {
 			}
 			d := l.Decide(n, nil)
 			if len(d.Surplus) > 0 {
-				t.Fatalf("%v is given up", d.Surplus)
+				t.Fatalf("surplus = %v, want none", d.Surplus)
 			}
 			for _, s := range d.Steps {
 				old, had := before[s.Entry.Name]

@@ -9,19 +9,20 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// Ledger is an index over the Addresses. It is not safe for concurrent use.
+// Allocations is an in-memory index of address pools and Address objects. It is not safe for
+// concurrent use.
 type Ledger struct {
 	entries map[string]Entry
-	// byAddress names the entries of whole addresses, byPort those of single ports.
+	// byAddress and byPort hold the names of whole-address and per-port entries.
 	byAddress map[netip.Addr]string
 	byPort    map[What]string
-	parts     map[netip.Addr]int // single ports held of an address
+	parts     map[netip.Addr]int // number of per-port entries on each address
 	byHolder  map[Ref]map[string]struct{}
 	usage     map[string]*Usage
 	pools     map[string]*poolState
 	frozen    map[string]diag.Problem
-	hosts     map[string][]netip.Addr // own addresses, by pool of proxies
-	away      map[string][]netip.Addr // those of hosts that can't serve now
+	hosts     map[string][]netip.Addr // proxy host addresses, by proxy pool
+	away      map[string][]netip.Addr // addresses of fenced or decommissioned hosts, by proxy pool
 }
 
 type poolState struct {
@@ -29,50 +30,54 @@ type poolState struct {
 	v4, v6             *allocator
 	granted, releasing int64
 	outside            int64
-	numbers            map[numbered]int // entries of single ports, by address and number
+	numbers            map[numbered]int // number of per-port entries, by address and port number
 	everywhere         map[familyPort]int
-	servedBy           map[string]int // entries by pool of proxies
+	servedBy           map[string]int // number of entries, by proxy pool
 	overlaps           []string
 }
 
-// numbered is a port's number on an address, whatever its protocol.
+// addressPort is an address and a port number, regardless of protocol.
 type numbered struct {
 	address netip.Addr
 	number  int32
 }
 
-// familyPort is a port of a family's addresses: everywhere counts those of the pool's on which it is held by itself.
+// familyPort is the key for counting how many of a pool's addresses in one family have a port
+// allocated.
 type familyPort struct {
 	Family
 	Port
 }
 
-// Usage is what the LoadBalancers of one namespace hold.
+// Usage counts the allocations of one namespace.
 type Usage struct {
-	// LoadBalancers with Granted addresses and their Ports, each counted once on however many addresses.
+	// LoadBalancers counts the LoadBalancers that have an allocated address, and Ports counts their
+	// ports. A port counts once even if its LoadBalancer has several addresses.
 	LoadBalancers, Ports int
-	// Addresses held, those that are being released included: whole, or by port. Those of proxies' hosts are nobody's.
+	// Addresses counts the addresses held as a whole or by port, including those being released.
+	// Proxy host addresses do not count.
 	Addresses int
-	// Releasing of them.
+	// Releasing is the number of Addresses that are being released.
 	Releasing int
-	// PerPool counts grants by pool: Addresses, or ports where each is granted by itself.
+	// PerPool counts the entries in each pool: addresses, or ports in a per-port pool.
 	PerPool map[string]int
-	// byPort counts the ports held of an address.
+	// byPort counts the per-port entries on each address.
 	byPort map[netip.Addr]parts
 	moved  moved
 }
 
-// moved is what went to another hub and stays reserved here. It is nobody's use, and counts where bounds are checked: whoever
-// has his LoadBalancers move gets no more than who keeps them. Each entry counts as a LoadBalancer, for names are used again.
+// movedUsage counts allocations that moved to another hub and remain reserved in this one. They are
+// not reported as usage but count against quotas, so that a tenant cannot evade its quota by moving
+// LoadBalancers. Each entry counts as one LoadBalancer because names can be reused.
 type moved struct {
 	entries, addresses, ports int
 	perPool                   map[string]int
 }
 
-// parts are the ports held of an address, those of them that are being released, and those that moved to another hub.
+// portCounts counts the per-port entries on one address. all includes releasing but not moved.
 type parts struct{ all, releasing, moved int }
 
-// New returns a ledger without pools and entries.
+// New returns an empty index.
 func New() *Ledger {
 	return &Ledger{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[What]string{}, parts: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
@@ -80,16 +85,16 @@ func New() *Ledger {
 	}
 }
 
-// Get returns the entry of that name.
+// Get returns the entry with the given name.
 func (l *Ledger) Get(name string) (Entry, bool) {
 	e, ok := l.entries[name]
 	return e, ok
 }
 
-// At returns the entry that holds the whole address.
+// At returns the whole-address entry for a. It ignores per-port entries.
 func (l *Ledger) At(a netip.Addr) (Entry, bool) { return l.Get(l.byAddress[a.Unmap()]) }
 
-// HeldBy returns the entries that name r as holder, in whatever phase, oldest first.
+// HeldBy returns the entries of a LoadBalancer in any phase, oldest first.
 func (l *Ledger) HeldBy(r Ref) []Entry {
 	names := l.byHolder[r]
 	if len(names) == 0 {
@@ -103,7 +108,7 @@ func (l *Ledger) HeldBy(r Ref) []Entry {
 	return out
 }
 
-// compareAges puts the oldest entry first; those that aren't written come last.
+// compareAges orders entries oldest first. Entries not yet written to the API server come last.
 func compareAges(a, b Entry) int {
 	if a.Created.IsZero() != b.Created.IsZero() {
 		if a.Created.IsZero() {
@@ -121,7 +126,7 @@ func (l *Ledger) All() []Entry {
 	return out
 }
 
-// UsageOf returns what a namespace holds.
+// UsageOf returns a copy of a namespace's usage.
 func (l *Ledger) UsageOf(namespace string) Usage {
 	if u := l.usage[namespace]; u != nil {
 		c := *u
@@ -179,13 +184,13 @@ func (l *Ledger) Delete(name string) {
 	}
 }
 
-// isHeld says that an address is held, or a port of it.
+// isHeld reports whether the address or any of its ports has an entry.
 func (l *Ledger) isHeld(a netip.Addr) bool {
 	_, whole := l.byAddress[a]
 	return whole || l.parts[a] > 0
 }
 
-// count adds the entry to all sums, or takes it out of them.
+// count adds e to the pool and namespace counters if sign is 1, and removes it if sign is -1.
 func (l *Ledger) count(e Entry, sign int) {
 	if p := l.pools[e.Pool]; p != nil {
 		p.tally(e, int64(sign))
@@ -235,8 +240,8 @@ func (l *Ledger) count(e Entry, sign int) {
 	}
 }
 
-// address counts an entry's address, or takes it out. One that is held by port counts while one of its ports does, and as
-// being released once all of them are.
+// countAddress adds or removes the address of e, depending on sign. An address with per-port
+// entries counts once, and counts as releasing only if all of those entries are.
 func (u *Usage) address(e Entry, sign int) {
 	more := parts{all: sign}
 	switch e.Phase {
@@ -264,7 +269,8 @@ func (u *Usage) address(e Entry, sign int) {
 	u.moved.addresses += is.gone() - was.gone()
 }
 
-// gone is 1 if ports of the address moved to another hub, and none is held.
+// onlyMoved returns 1 if the address has ports and all of them moved to another hub, and 0
+// otherwise.
 func (p parts) gone() int {
 	if p.all > 0 {
 		return 0
@@ -272,7 +278,7 @@ func (p parts) gone() int {
 	return min(p.moved, 1)
 }
 
-// whole is 1 if all ports of the address are being released.
+// onlyReleasing returns 1 if all held ports of the address are being released, and 0 otherwise.
 func (p parts) whole() int {
 	if p.all > 0 && p.all == p.releasing {
 		return 1
@@ -280,7 +286,7 @@ func (p parts) whole() int {
 	return 0
 }
 
-// served is 1 for a LoadBalancer with a Granted address, else 0, and how many different ports it has.
+// holderUsage returns how much r contributes to Usage.LoadBalancers (0 or 1) and Usage.Ports.
 func (l *Ledger) served(r Ref) (served, ports int) {
 	var granted []Entry
 	for name := range l.byHolder[r] {
@@ -294,7 +300,7 @@ func (l *Ledger) served(r Ref) (served, ports int) {
 	return 1, len(portsOf(r, granted))
 }
 
-// usageOf is UsageOf without a copy.
+// usageOf is like UsageOf but does not copy. The caller must not modify the result.
 func (l *Ledger) usageOf(namespace string) *Usage {
 	if u := l.usage[namespace]; u != nil {
 		return u
@@ -325,7 +331,7 @@ func (p *poolState) tally(e Entry, sign int64) {
 	}
 }
 
-// has says that an entry is one that the pool could grant.
+// contains reports whether e is within the pool's address ranges or host port range.
 func (p *poolState) has(e Entry) bool {
 	if e.OfHosts() {
 		return p.Hosts == e.ProxyPool && p.HostPorts.Contains(e.Port.Number)

@@ -43,10 +43,10 @@ func needs(namespace, name string, ports ...int32) Needs {
 	return n
 }
 
-// wait is no action.
+// wait is the action of a decision without steps.
 const wait Action = ""
 
-// decided is a decision about one address.
+// singleDecision is a Decision reduced to its first step.
 type decided struct {
 	Step
 	Surplus         []Entry
@@ -62,7 +62,7 @@ func decide(l *Ledger, n Needs) decided {
 	return out
 }
 
-// do carries a decision out.
+// apply records a decision in l.
 func do(l *Ledger, d decided) decided {
 	if d.Action == Create || d.Action == Change {
 		l.Set(d.Entry)
@@ -102,12 +102,12 @@ func TestRanges(t *testing.T) {
 	} {
 		r := mustRange(t, s)
 		if r.String() != want.text || r.Size() != want.size {
-			t.Errorf("%s: %s of %d, want %s of %d", s, r, r.Size(), want.text, want.size)
+			t.Errorf("%s: got %s with size %d, want %s with size %d", s, r, r.Size(), want.text, want.size)
 		}
 	}
 	for _, s := range []string{"", "192.0.2.9-192.0.2.8", "192.0.2.1-fd00::1", "192.0.2.0/33", "a-b", "fe80::1%eth0-fe80::2%eth0"} {
 		if r, err := ParseRange(s); err == nil {
-			t.Errorf("%q is taken for %s", s, r)
+			t.Errorf("ParseRange(%q) = %s, want an error", s, r)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestOverlapStaysWithTheOlderPool(t *testing.T) {
 	n.Pools = []string{"young"}
 	n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.3")}
 	if d := decide(l, n); d.Reason != clusterv1.ReasonAddressNotInPool {
-		t.Errorf("an address of the older pool: %+v", d)
+		t.Errorf("requesting an address of the older pool: got %+v, want AddressNotInPool", d)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestFreedAddressIsFoundWithoutAScan(t *testing.T) {
 		}
 	}
 	if looks > 10000 {
-		t.Errorf("%d looks for 2000 choices among 20000 held addresses", looks)
+		t.Errorf("got %d lookups for 2000 allocations, want at most 10000", looks)
 	}
 }
 
@@ -183,17 +183,17 @@ func TestWishes(t *testing.T) {
 			n.Wanted = []netip.Addr{netip.MustParseAddr("198.51.100.1")}
 			return n
 		}(), reason: clusterv1.ReasonAddressNotInPool},
-		"second wish": {needs: func() Needs {
+		"second requested address": {needs: func() Needs {
 			n := wish("a", "x", 80)
 			n.Wanted = append([]netip.Addr{netip.MustParseAddr("198.51.100.1")}, want...)
 			return n
 		}()},
 		"not requestable":              {change: func(p *Pool) { p.Requestable = false }, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressNotRequestable},
 		"not requestable but restored": {change: func(p *Pool) { p.Requestable, p.Restoring = false, true }, needs: wish("a", "x", 80)},
-		"the operator's":               {change: func(p *Pool) { p.Requestable, p.Namespaces = false, labels.Everything() }, needs: func() Needs { n := wish("a", "x", 80); n.Owner.Tenant = ""; return n }()},
+		"namespace without a Tenant":   {change: func(p *Pool) { p.Requestable, p.Namespaces = false, labels.Everything() }, needs: func() Needs { n := wish("a", "x", 80); n.Owner.Tenant = ""; return n }()},
 		"shared within the namespace":  {before: []Needs{wish("a", "y", 443)}, needs: wish("a", "x", 80)},
 		"same port":                    {before: []Needs{wish("a", "y", 80)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonPortInUse},
-		"another tenant's":             {before: []Needs{wish("b", "y", 443)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
+		"held by another tenant":       {before: []Needs{wish("b", "y", 443)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
 		"shared by any":                {change: func(p *Pool) { p.Share = ShareAny }, before: []Needs{wish("b", "y", 443)}, needs: wish("a", "x", 80)},
 		"shared by any, same port":     {change: func(p *Pool) { p.Share = ShareAny }, before: []Needs{wish("b", "y", 80)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonPortInUse},
 		"not shared":                   {change: func(p *Pool) { p.Share = ShareNone }, before: []Needs{wish("a", "y", 443)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
@@ -285,12 +285,12 @@ func TestAnotherWishMovesAnAddress(t *testing.T) {
 		t.Fatalf("%+v", moved)
 	}
 	if e, _ := l.Get(first.Entry.Name); e.Phase != Releasing {
-		t.Errorf("the former address is %s", e.Phase)
+		t.Errorf("phase of the previous address = %s, want Releasing", e.Phase)
 	}
-	do(l, decide(l, needs("b", "y", 80))) // the lowest that is free: not the one being released
+	do(l, decide(l, needs("b", "y", 80))) // This gets 192.0.2.1 because 192.0.2.0 is still releasing.
 	n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
 	if d := decide(l, n); d.Action != Keep || d.Reason != clusterv1.ReasonAddressInUse || d.Entry.Name != moved.Entry.Name {
-		t.Errorf("a wish that can't be had: %+v", d)
+		t.Errorf("requesting an unavailable address: got %+v, want Keep and AddressInUse", d)
 	}
 }
 
@@ -303,7 +303,7 @@ func TestAPortThatATenantGaveUpComesOnceProxiesHaveAppliedThat(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{p})
-			// Another tenant had port 443, and the entry says no more of that.
+			// Another tenant has just released port 443, so the entry no longer lists it.
 			l.Set(Entry{
 				Name: "192.0.2.0", Address: wanted, Pool: "public", ProxyPool: "edge", Phase: before, Created: time.Unix(1, 0),
 				Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}},
@@ -312,11 +312,11 @@ func TestAPortThatATenantGaveUpComesOnceProxiesHaveAppliedThat(t *testing.T) {
 			for _, yes := range []bool{false, true} {
 				d := l.Decide(n, settled(yes))
 				if len(d.Steps) != 1 {
-					t.Fatalf("settled %v: %+v", yes, d)
+					t.Fatalf("applied %v: got %+v, want one step", yes, d)
 				}
 				h, _ := d.Steps[0].Entry.Holder(n.Ref)
 				if want := map[bool]int{false: 1, true: 2}[yes]; len(h.Ports) != want {
-					t.Errorf("settled %v: it gets %v", yes, h.Ports)
+					t.Errorf("applied %v: unexpected ports %v", yes, h.Ports)
 				}
 			}
 		})
@@ -355,13 +355,13 @@ func TestAHolderGetsThePortsThatNobodyElseHas(t *testing.T) {
 				t.Errorf("got %q and reason %q (%s), want %q and %q", text, d.Reason, d.Message, c.want, c.reason)
 			}
 			if again := decide(l, n); again.Action != Keep || again.Reason != c.reason {
-				t.Errorf("decided again, it is %+v", again)
+				t.Errorf("second Decide() = %+v, want no change", again)
 			}
 		})
 	}
 }
 
-// TestLedgerKeepsItsPromises drives a ledger with random events and checks what must always hold.
+// This test checks the allocation invariants after each of a random sequence of operations.
 func TestLedgerKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
@@ -377,13 +377,13 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 			if rapid.Bool().Draw(t, "second port") {
 				n.Ports = append(n.Ports, Port{"TCP", 443})
 			}
-			if rapid.IntRange(0, 2).Draw(t, "wish") == 0 {
+			if rapid.IntRange(0, 2).Draw(t, "specific") == 0 {
 				n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.1").Next()}
 			}
 			return n
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"grant": func(*rapid.T) {
+			"allocate": func(*rapid.T) {
 				n := draw()
 				before, had := granted[n.Ref]
 				usage := l.UsageOf(n.Namespace)
@@ -407,11 +407,11 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 					{"ports", quota.Ports, usage.Ports, after.Ports}, {"perTenant", p.PerTenant, usage.PerPool["public"], after.PerPool["public"]},
 				} {
 					if b.bound != Unbounded && b.is > b.bound && b.is > b.was {
-						t.Fatalf("%s of %s: %d of %d", b.what, n.Namespace, b.is, b.bound)
+						t.Fatalf("%s of %s = %d, want at most %d", b.what, n.Namespace, b.is, b.bound)
 					}
 				}
 			},
-			"give up": func(*rapid.T) {
+			"release": func(*rapid.T) {
 				n := draw()
 				for _, e := range l.HeldBy(n.Ref) {
 					if e.Phase == Granted {
@@ -420,7 +420,7 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 				}
 				delete(granted, n.Ref)
 			},
-			"prove": func(*rapid.T) {
+			"free": func(*rapid.T) {
 				for _, e := range l.All() {
 					if e.Phase == Releasing && rapid.Bool().Draw(t, "gone") {
 						l.Delete(e.Name)
@@ -451,7 +451,7 @@ func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share)
 		if e.Phase == Releasing {
 			releasing++
 			if len(e.Holders) != 1 {
-				t.Fatalf("%s is being released by %d", e.Name, len(e.Holders))
+				t.Fatalf("releasing entry %s has %d holders, want 1", e.Name, len(e.Holders))
 			}
 			continue
 		}
@@ -472,7 +472,7 @@ func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share)
 		}
 	}
 	if c := l.CountsOf("public"); c.Granted != held || c.Releasing != releasing || c.Free != 10-held-releasing {
-		t.Fatalf("counted %+v, there are %d granted and %d releasing", c, held, releasing)
+		t.Fatalf("counts = %+v, want %d allocated and %d releasing", c, held, releasing)
 	}
 	rebuilt := New()
 	rebuilt.SetPools([]Pool{l.pools["public"].Pool})
@@ -484,18 +484,18 @@ func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share)
 	for _, n := range []Needs{needs("a", "x", 80), needs("b", "new", 80, 443)} {
 		one, two := decide(l, n), decide(rebuilt, n)
 		if one.Action != two.Action || !one.Entry.Equal(two.Entry) || one.Reason != two.Reason || one.Message != two.Message {
-			t.Fatalf("two ledgers of the same entries say %+v and %+v", one, two)
+			t.Fatalf("the same entries produced different decisions: %+v and %+v", one, two)
 		}
 		if one.Action == Create {
 			if e, ok := l.At(one.Entry.Address); ok {
-				t.Fatalf("grants %s anew, which is %s", e.Name, e.Phase)
+				t.Fatalf("%s was allocated again while in phase %s", e.Name, e.Phase)
 			}
 		}
 	}
 	for _, ns := range []string{"a", "b"} {
 		a, b := l.UsageOf(ns), rebuilt.UsageOf(ns)
 		if a.LoadBalancers != b.LoadBalancers || a.Addresses != b.Addresses || a.Ports != b.Ports || a.Releasing != b.Releasing {
-			t.Fatalf("%s: counted step by step %+v, at once %+v", ns, a, b)
+			t.Fatalf("%s: incremental usage = %+v, want %+v", ns, a, b)
 		}
 	}
 }

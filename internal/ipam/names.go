@@ -7,27 +7,30 @@ import (
 	"strings"
 )
 
-// What is held: an address, one port of it, or one port of all hosts of a pool of proxies. It is comparable.
+// Key identifies a unit of allocation: a whole address, one port of an address, or one port on all
+// hosts of a proxy pool. It is comparable.
 type What struct {
-	// Address; with Hosts the unspecified one of a family, which stands for all addresses of it.
+	// Address is the IP address. If Hosts is set, it is 0.0.0.0 or :: and stands for all host
+	// addresses of that family.
 	Address netip.Addr
-	// Hosts is the pool of proxies on whose hosts the port is held; empty: it is held on Address.
+	// Hosts is the name of the proxy pool for a host port, and empty otherwise.
 	Hosts string
-	// Port; the zero Port: the whole address.
+	// Port is zero for a whole address.
 	Port Port
 }
 
-// What stands for all addresses of a family of proxies' hosts.
+// HostsIPv4 and HostsIPv6 are placeholders for all proxy host addresses of one family.
 const (
 	HostsIPv4 = "0.0.0.0"
 	HostsIPv6 = "::"
 )
 
-// hostsPrefix begins the names of what is held on hosts. No address's name begins so.
+// hostsPrefix starts the Address names of host ports. It cannot collide with an encoded IP address.
 const hostsPrefix = "hosts-"
 
-// Name of the Address that holds it: 192.0.2.7, fd00-0-0-0-0-0-0-7, 192.0.2.20.tcp.443, or hosts-edge.ipv4.tcp.20001.
-// The API server makes it unique.
+// Name returns the name of the key's Address object, such as 192.0.2.7, fd00-0-0-0-0-0-0-7,
+// 192.0.2.20.tcp.443 or hosts-edge.ipv4.tcp.20001. Because object names are unique, the API server
+// prevents duplicate allocations.
 func (w What) Name() string {
 	if w.Port == (Port{}) {
 		return AddressName(w.Address)
@@ -39,23 +42,23 @@ func (w What) Name() string {
 	return fmt.Sprintf("%s.%s.%d", place, strings.ToLower(w.Port.Protocol), w.Port.Number)
 }
 
-// String says it to people.
+// String formats the key for a message.
 func (w What) String() string {
 	switch {
 	case w.Port == (Port{}):
 		return w.Address.String()
 	case w.Hosts != "":
-		return fmt.Sprintf("port %s of the hosts of proxy pool %s", w.Port, w.Hosts)
+		return fmt.Sprintf("port %s on the hosts of proxy pool %s", w.Port, w.Hosts)
 	}
 	return fmt.Sprintf("port %s of %s", w.Port, w.Address)
 }
 
-// ParseName reads what Name wrote.
+// ParseName is the inverse of [Key.Name].
 func ParseName(name string) (What, error) {
 	if a, err := ParseAddressName(name); err == nil {
 		return What{Address: a}, nil
 	}
-	bad := fmt.Errorf("address name %q: must be an address, one with protocol and port such as 192.0.2.20.tcp.443, or hosts-edge.ipv4.tcp.20001", name)
+	bad := fmt.Errorf("invalid Address name %q: must have the form 192.0.2.20, 192.0.2.20.tcp.443 or hosts-edge.ipv4.tcp.20001", name)
 	rest, number, ok := cutLast(name)
 	place, protocol, also := cutLast(rest)
 	n, err := strconv.ParseUint(number, 10, 16)
@@ -87,8 +90,8 @@ func cutLast(s string) (before, after string, found bool) {
 	return s[:i], s[i+1:], true
 }
 
-// AddressName is the name of the Address that holds a: itself for IPv4, fully
-// expanded with dashes for IPv6.
+// AddressName returns the object name for a whole address: dotted decimal for IPv4, and all eight
+// groups separated by hyphens for IPv6.
 func AddressName(a netip.Addr) string {
 	a = a.Unmap()
 	if a.Is4() {
@@ -102,11 +105,11 @@ func AddressName(a netip.Addr) string {
 	return strings.Join(parts, "-")
 }
 
-// ParseAddressName reads what AddressName wrote.
+// ParseAddressName is the inverse of [AddressName].
 func ParseAddressName(name string) (netip.Addr, error) {
 	a, err := netip.ParseAddr(strings.ReplaceAll(name, "-", ":"))
 	if err != nil || AddressName(a) != name {
-		return netip.Addr{}, fmt.Errorf("address name %q: must be an IPv4 address, or an IPv6 address in full with hyphens", name)
+		return netip.Addr{}, fmt.Errorf("invalid Address name %q: must be an IPv4 address, or the eight groups of an IPv6 address separated by hyphens", name)
 	}
 	return a.Unmap(), nil
 }

@@ -12,26 +12,26 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Ref names a LoadBalancer.
+// Ref identifies a LoadBalancer.
 type Ref struct{ Namespace, Name string }
 
 func (r Ref) String() string { return r.Namespace + "/" + r.Name }
 
-// Port of an address. It is comparable.
+// Port is a protocol and a port number. It is comparable.
 type Port struct {
 	Protocol string
 	Number   int32
 }
 
-// String is the port as an Address shows it: TCP/80.
+// String returns the port in the format of the Address API, such as TCP/80.
 func (p Port) String() string { return p.Protocol + "/" + strconv.Itoa(int(p.Number)) }
 
-// ParsePort reads what String wrote.
+// ParsePort is the inverse of [Port.String].
 func ParsePort(s string) (Port, error) {
 	protocol, number, ok := strings.Cut(s, "/")
 	n, err := strconv.ParseUint(number, 10, 16)
 	if !ok || err != nil {
-		return Port{}, fmt.Errorf("port %q: must be protocol/number", s)
+		return Port{}, fmt.Errorf("invalid port %q: must be protocol/number, such as TCP/80", s)
 	}
 	return Port{protocol, int32(n)}, nil
 }
@@ -40,33 +40,33 @@ func comparePorts(a, b Port) int {
 	return cmp.Or(cmp.Compare(a.Number, b.Number), cmp.Compare(a.Protocol, b.Protocol))
 }
 
-// SortPorts returns the ports ascending, each once.
+// SortPorts returns a sorted copy of ports without duplicates.
 func SortPorts(ports []Port) []Port {
 	out := slices.Clone(ports)
 	slices.SortFunc(out, comparePorts)
 	return slices.Compact(out)
 }
 
-// Unbounded as a bound bounds nothing.
+// Unlimited disables a limit.
 const Unbounded = -1
 
-// Quota bounds what a Tenant may hold; Unbounded for no bound.
+// Quota limits a Tenant's allocations. Each field may be Unlimited.
 type Quota struct{ LoadBalancers, Addresses, Ports int }
 
-// NoQuota bounds nothing.
+// NoQuota is a Quota without limits.
 var NoQuota = Quota{Unbounded, Unbounded, Unbounded}
 
-// Owner is whom a LoadBalancer belongs to: its namespace, and the Tenant whose namespace that is, if any.
+// Owner describes a LoadBalancer's namespace and the Tenant that owns the namespace, if any.
 type Owner struct {
 	Namespace string
 	Labels    labels.Set
-	// Tenant is empty for namespaces of the hub's operator.
+	// Tenant is empty if the namespace does not belong to a Tenant.
 	Tenant       string
 	TenantLabels labels.Set
 	Quota        Quota
 }
 
-// Share says who may hold an address together.
+// SharingPolicy determines which LoadBalancers may share an address.
 type Share string
 
 const (
@@ -75,34 +75,38 @@ const (
 	ShareAny       Share = "Any"
 )
 
-// Pool is where addresses come from.
+// Pool is a parsed AddressPool.
 type Pool struct {
 	Name string
-	// Created orders pools whose ranges overlap: the oldest keeps the overlap.
+	// Created resolves overlaps: an address that is in several pools belongs to the oldest.
 	Created time.Time
 	Ranges  []Range
-	// ByPort: a grant is one port of an address, and all whom the pool admits share its addresses.
+	// ByPort is true if the pool allocates individual ports. All of its consumers then share its
+	// addresses.
 	ByPort bool
-	// Hosts is the pool of proxies whose hosts' own addresses are granted, by port and all at once; empty: Ranges are.
+	// Hosts, if set, is the name of a proxy pool. Instead of using Ranges, the pool allocates each
+	// port on all host addresses of those proxies.
 	Hosts string
-	// HostPorts are those that may be granted of Hosts.
+	// HostPorts is the range of ports to allocate from if Hosts is set.
 	HostPorts PortRange
-	// Tenants and Namespaces admit owners; both nil: all Tenants.
+	// Tenants and Namespaces select the allowed consumers. If both are nil, all Tenants are allowed.
 	Tenants, Namespaces labels.Selector
 	Share               Share
-	// PerTenant bounds the grants of one namespace: addresses, ByPort those ports; Unbounded for no bound.
+	// MaxPerTenant limits the addresses of one namespace, or its ports if ByPort is set. It may be
+	// Unlimited.
 	PerTenant int
-	// Requestable lets Tenants name addresses.
+	// Requestable allows Tenants to request specific addresses.
 	Requestable bool
-	// Restoring stops grants but for wishes, requestable or not.
+	// Restoring suspends automatic allocation. Specific addresses can be requested meanwhile, even if
+	// Requestable is false.
 	Restoring bool
-	// IgnoreSilent takes what silent proxies serve for not served.
+	// IgnoreUnreachable assumes that proxies with an expired Lease have stopped serving.
 	IgnoreSilent bool
-	// Unusable is why nothing can be granted from the pool; empty: it can.
+	// Unusable describes the configuration error that prevents allocation, or is empty.
 	Unusable string
 }
 
-// Admits says whether the owner may use the pool.
+// Allows reports whether the owner may use the pool.
 func (p *Pool) Admits(o Owner) bool {
 	if p.Namespaces != nil && p.Namespaces.Matches(o.Labels) {
 		return true
@@ -116,7 +120,7 @@ func (p *Pool) Admits(o Owner) bool {
 	return p.Namespaces == nil
 }
 
-// Phase of an Entry.
+// Phase is the lifecycle state of an Entry. The values match those of the Address API.
 type Phase string
 
 const (
@@ -125,29 +129,32 @@ const (
 	Moved     Phase = "Moved"
 )
 
-// Holder is a LoadBalancer that holds an address, with the ports that it holds.
+// Holder is a LoadBalancer and the ports that it uses on an address.
 type Holder struct {
 	Ref
-	// Ports ascending.
+	// Ports is sorted in ascending order.
 	Ports []Port
 }
 
-// Entry is one line of the ledger. It is a value: nobody changes the slices of an Entry that he was given.
+// Entry is the in-memory form of an Address object. Copies share their slices, which must not be
+// modified.
 type Entry struct {
 	Name string
-	// Address; the unspecified one of a family stands for all the own addresses of the hosts of ProxyPool.
+	// Address is the IP address. 0.0.0.0 and :: stand for all host addresses of ProxyPool in that
+	// family.
 	Address netip.Addr
-	// Port that is held alone; the zero Port: the whole address is, with the ports of its Holders.
+	// Port is set if the entry allocates a single port, and zero if it allocates the whole address.
 	Port            Port
 	Pool, ProxyPool string
-	// Holders sorted by namespace and name.
+	// Holders is sorted by namespace and name.
 	Holders []Holder
 	Phase   Phase
-	// Created orders an owner's surplus entries; the zero time: not yet written.
+	// Created is zero until the Address object exists. A LoadBalancer with too many entries keeps the
+	// oldest.
 	Created time.Time
 }
 
-// What is what the entry holds, which its name says.
+// Key returns the address or port that the entry allocates.
 func (e *Entry) What() What {
 	w := What{Address: e.Address, Port: e.Port}
 	if w.Address.IsUnspecified() {
@@ -156,13 +163,13 @@ func (e *Entry) What() What {
 	return w
 }
 
-// ByPort says that one port is held, not the address.
+// ByPort reports whether the entry allocates a single port instead of a whole address.
 func (e *Entry) ByPort() bool { return e.Port != Port{} }
 
-// OfHosts says that it is the port of all hosts of a pool of proxies.
+// IsHostPort reports whether the entry allocates a port on all hosts of a proxy pool.
 func (e *Entry) OfHosts() bool { return e.Address.IsUnspecified() }
 
-// Holder finds a LoadBalancer among the holders.
+// Holder looks up a LoadBalancer among the entry's holders.
 func (e *Entry) Holder(r Ref) (Holder, bool) {
 	for _, h := range e.Holders {
 		if h.Ref == r {
@@ -172,7 +179,7 @@ func (e *Entry) Holder(r Ref) (Holder, bool) {
 	return Holder{}, false
 }
 
-// With returns the entry with r holding ports.
+// With returns a copy of e in which r holds exactly the given ports.
 func (e Entry) With(r Ref, ports []Port) Entry {
 	e = e.Without(r)
 	e.Holders = append(e.Holders, Holder{r, SortPorts(ports)})
@@ -180,7 +187,7 @@ func (e Entry) With(r Ref, ports []Port) Entry {
 	return e
 }
 
-// Without returns the entry with r no longer holding it.
+// Without returns a copy of e without the holder r.
 func (e Entry) Without(r Ref) Entry {
 	kept := make([]Holder, 0, len(e.Holders)+1)
 	for _, h := range e.Holders {
@@ -192,7 +199,7 @@ func (e Entry) Without(r Ref) Entry {
 	return e
 }
 
-// Equal says whether both say the same.
+// Equal reports whether the entries are equal, ignoring Created.
 func (e Entry) Equal(o Entry) bool {
 	return e.Name == o.Name && e.Address == o.Address && e.Port == o.Port && e.Pool == o.Pool && e.ProxyPool == o.ProxyPool && e.Phase == o.Phase &&
 		slices.EqualFunc(e.Holders, o.Holders, equalHolders)
@@ -202,17 +209,17 @@ func compareRefs(a, b Ref) int {
 	return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 }
 
-// Family of an address.
+// Family is an IP address family.
 type Family string
 
 const (
 	IPv4 Family = "IPv4"
 	IPv6 Family = "IPv6"
-	// AnyFamily will do with either.
+	// AnyFamily matches both IPv4 and IPv6.
 	AnyFamily Family = ""
 )
 
-// FamilyOf tells an address's family.
+// FamilyOf returns the family of an address.
 func FamilyOf(a netip.Addr) Family {
 	if a.Unmap().Is4() {
 		return IPv4
@@ -220,29 +227,32 @@ func FamilyOf(a netip.Addr) Family {
 	return IPv6
 }
 
-// Has tells whether an address is of the family.
+// Has reports whether the address belongs to the family.
 func (f Family) Has(a netip.Addr) bool { return f == AnyFamily || f == FamilyOf(a) }
 
-// Needs is what a LoadBalancer asks of the ledger.
+// Request describes the addresses and ports that a LoadBalancer needs.
 type Needs struct {
 	Ref
-	// Created orders waiters: the oldest is served first.
+	// Created is the LoadBalancer's creation time. Pending requests are served oldest first.
 	Created time.Time
 	Owner   Owner
 	Ports   []Port
-	// Pools by name, in order of preference.
+	// Pools lists the address pool names in order of preference.
 	Pools []string
-	// Families, the primary first: an address of each. Empty: one address, of whichever family.
+	// Families lists the families that each need an address, primary first. If it is empty, one
+	// address of either family is allocated.
 	Families []Family
-	// Required says that one family alone is nothing; else one is enough, and the other comes when it can be had.
+	// RequireAllFamilies allocates all Families or none. If it is false, one family is enough and the
+	// other is added when it becomes available.
 	Required bool
-	// Wanted addresses, of each family the first that can be had; none of it: any.
+	// Addresses lists specifically requested addresses. The first available one of each family is
+	// used. A family without a requested address gets any free one.
 	Wanted []netip.Addr
-	// ProxyPool whose proxies will serve the address.
+	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string
 }
 
-// CompareNeeds orders waiters: oldest first, then by namespace and name.
+// CompareRequests orders requests oldest first, then by namespace and name.
 func CompareNeeds(a, b Needs) int {
 	return cmp.Or(a.Created.Compare(b.Created), compareRefs(a.Ref, b.Ref))
 }

@@ -13,7 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestWhatIsGrantedStaysWhenItsRangeGoes: it is kept with all that its holder may do with it, is counted, and is nobody else's.
+// When a range is removed from a pool, holders keep their addresses and can still change ports. The
+// addresses count as out of range and are not given to other LoadBalancers.
 func TestWhatIsGrantedStaysWhenItsRangeGoes(t *testing.T) {
 	at := netip.MustParseAddr("192.0.2.0")
 	wish := func(name string, port int32) Needs {
@@ -34,44 +35,44 @@ func TestWhatIsGrantedStaysWhenItsRangeGoes(t *testing.T) {
 			outside := func(when string, want int64) {
 				t.Helper()
 				if c := l.CountsOf("public"); c.Outside != want {
-					t.Errorf("%s: %+v, want %d outside", when, c, want)
+					t.Errorf("%s: got %+v, want %d out of range", when, c, want)
 				}
 			}
 			set("192.0.2.0/31")
 			if d := grantAll(l, wish("x", 80)); addressesOf(d) != at.String() {
-				t.Fatalf("%+v", d)
+				t.Fatalf("unexpected decision: %+v", d)
 			}
-			outside("granted", 0)
+			outside("allocated", 0)
 
 			set("192.0.2.1/32")
-			outside("its range gone", 1)
+			outside("range removed", 1)
 			for _, n := range []Needs{needs("a", "x", 80), wish("x", 80)} {
 				if d := l.Decide(n, nil); !d.Keeps() || addressesOf(d) != at.String() || d.Reason != "" || len(d.Surplus) > 0 {
-					t.Errorf("asked again: %+v", d)
+					t.Errorf("repeated request: got %+v, want no change", d)
 				}
 			}
 			if d := grantAll(l, needs("a", "x", 80, 443)); d.Waits() || d.Steps[0].Entry.Address != at || d.Reason != "" {
-				t.Errorf("with another port: %+v", d)
+				t.Errorf("after adding a port: got %+v, want the same address", d)
 			}
 			if d := grantAll(l, needs("a", "x", 80)); d.Waits() || d.Steps[0].Entry.Address != at {
-				t.Errorf("without it: %+v", d)
+				t.Errorf("after removing the port: got %+v, want the same address", d)
 			}
 			if d := l.Decide(wish("y", 443), nil); !d.Waits() || d.Reason != clusterv1.ReasonAddressNotInPool {
-				t.Errorf("another one that wants it: %+v", d)
+				t.Errorf("request by another LoadBalancer: got %+v, want AddressNotInPool", d)
 			}
 			if d := grantAll(l, needs("a", "z", 80)); addressesOf(d) != "192.0.2.1" {
-				t.Errorf("another one: %+v", d)
+				t.Errorf("unexpected decision for another LoadBalancer: %+v", d)
 			}
 
 			leave(l, Ref{"a", "x"})
 			outside("being released", map[bool]int64{false: 1, true: 2}[byPort])
 			if d := l.Decide(wish("x", 80), nil); !d.Waits() || d.Reason != clusterv1.ReasonAddressNotInPool {
-				t.Errorf("made anew: %+v", d)
+				t.Errorf("recreated LoadBalancer: got %+v, want AddressNotInPool", d)
 			}
 			set("192.0.2.0/31")
-			outside("its range back", 0)
+			outside("range restored", 0)
 			if d := l.Decide(wish("x", 80), nil); d.Waits() || d.Steps[0].Action != Change || d.Steps[0].Entry.Address != at {
-				t.Errorf("its range back: %+v", d)
+				t.Errorf("range restored: got %+v, want the address to be reclaimed", d)
 			}
 			set("192.0.2.1/32")
 			prove(l)
@@ -91,7 +92,7 @@ func leave(l *Ledger, r Ref) {
 	}
 }
 
-// prove has all proxies let go of what is being released.
+// freeReleasing deletes all Releasing entries, as if the proxies had acknowledged their release.
 func prove(l *Ledger) {
 	for _, e := range l.All() {
 		if e.Phase == Releasing {
@@ -100,8 +101,8 @@ func prove(l *Ledger) {
 	}
 }
 
-// TestARangeThatMovesToAnotherPool: who holds one of its addresses keeps it by the pool that it was granted from; nobody joins him by the
-// rules of the other, which gives it once it is free.
+// When a range moves to another pool, allocated addresses stay with their original pool. The new
+// pool cannot share them and allocates them only after they are freed.
 func TestARangeThatMovesToAnotherPool(t *testing.T) {
 	l, at := New(), netip.MustParseAddr("192.0.2.0")
 	set := func(public, second string) {
@@ -114,29 +115,30 @@ func TestARangeThatMovesToAnotherPool(t *testing.T) {
 		t.Errorf("public %+v, second %+v", p, s)
 	}
 	if d := l.Decide(needs("a", "x", 80), nil); !d.Keeps() || addressesOf(d) != at.String() {
-		t.Errorf("the holder: %+v", d)
+		t.Errorf("holder: got %+v, want no change", d)
 	}
 	other := needs("a", "y", 443)
 	other.Pools = []string{"second"}
 	if d := l.Decide(other, nil); !d.Waits() || d.Reason != clusterv1.ReasonPoolExhausted {
-		t.Errorf("another one: %+v", d)
+		t.Errorf("unexpected decision for another LoadBalancer: %+v", d)
 	}
 	other.Wanted = []netip.Addr{at}
 	if d := l.Decide(other, nil); !d.Waits() || d.Reason != clusterv1.ReasonAddressInUse || !strings.Contains(d.Message, "before its range moved to pool second") {
-		t.Errorf("another one that wants to share it: %+v", d)
+		t.Errorf("request to share the address: got %+v, want AddressInUse", d)
 	}
 	leave(l, Ref{"a", "x"})
 	prove(l)
 	if d := grantAll(l, other); addressesOf(d) != at.String() || d.Steps[0].Entry.Pool != "second" {
-		t.Errorf("once it is free: %+v", d)
+		t.Errorf("after freeing: got %+v, want the address from pool second", d)
 	}
 	if p, s := l.CountsOf("public"), l.CountsOf("second"); p.Granted != 0 || p.Outside != 0 || s.Granted != 1 || s.Outside != 0 {
 		t.Errorf("public %+v, second %+v", p, s)
 	}
 }
 
-// TestPoolsChangeUnderUse draws pools of two ranges that come and go under those who ask, hold and leave. Nobody loses or changes what he
-// holds; nothing is granted anew that no pool has; and the sums are those of a ledger that begins with what there is.
+// Ranges move randomly between two pools while addresses are allocated and released. Holders must
+// keep their addresses, new addresses must be within their pool, and the counters must match those
+// of a rebuilt index.
 func TestPoolsChangeUnderUse(t *testing.T) {
 	for name, byPort := range map[string]bool{"whole": false, "by port": true} {
 		t.Run(name, func(t *testing.T) { rapid.Check(t, func(t *rapid.T) { changeUnderUse(t, byPort) }) })
@@ -173,9 +175,9 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 			pools = draw()
 			l.SetPools(pools)
 		},
-		"ask": func(t *rapid.T) {
+		"request": func(t *rapid.T) {
 			n := who()
-			if rapid.Bool().Draw(t, "wish") {
+			if rapid.Bool().Draw(t, "specific") {
 				n.Wanted = []netip.Addr{mustRangeRapid(rapid.SampledFrom(blocks).Draw(t, "wanted")).First}
 			}
 			before, had := held[n.Ref]
@@ -200,12 +202,12 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 				t.Fatalf("%s got %s, which pool %s doesn't have", n.Ref, now.Address, now.Pool)
 			}
 		},
-		"leave": func(*rapid.T) {
+		"release": func(*rapid.T) {
 			r := who().Ref
 			leave(l, r)
 			delete(held, r)
 		},
-		"prove": func(t *rapid.T) {
+		"free": func(t *rapid.T) {
 			for _, e := range l.All() {
 				if e.Phase == Releasing && rapid.Bool().Draw(t, "gone") {
 					l.Delete(e.Name)
@@ -233,7 +235,7 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 				}
 				a, b := l.CountsOf(p.Name), anew.CountsOf(p.Name)
 				if a.Outside != outside || fmt.Sprint(a) != fmt.Sprint(b) {
-					t.Fatalf("%s: counted step by step %+v, at once %+v, and %d are outside", p.Name, a, b, outside)
+					t.Fatalf("%s: incremental counts = %+v, want %+v with %d out of range", p.Name, a, b, outside)
 				}
 			}
 		},

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// poolAt finds the pool whose own ranges hold the address.
+// poolAt returns the pool, range index and range allocator for addr, or nil, -1, nil if no pool
+// contains it.
 func (l *Ledger) poolAt(addr netip.Addr) (*poolState, int, *allocator) {
 	for _, p := range l.pools {
 		a := p.allocator(addr)
@@ -24,7 +25,7 @@ func (p *poolState) allocator(addr netip.Addr) *allocator {
 	return p.v6
 }
 
-// allocators are those of a family, IPv4's first.
+// allocators returns the range allocators that match f, IPv4 first.
 func (p *poolState) allocators(f Family) []*allocator {
 	switch f {
 	case IPv4:
@@ -35,7 +36,8 @@ func (p *poolState) allocators(f Family) []*allocator {
 	return []*allocator{p.v4, p.v6}
 }
 
-// sizeOf is how many addresses of a family the pool has, held ones included; at most math.MaxInt64.
+// sizeOf returns the total number of addresses in a family, capped at math.MaxInt64. For AnyFamily,
+// it returns the size of the larger family.
 func (p *poolState) sizeOf(f Family) (size int64) {
 	for _, a := range p.allocators(f) {
 		size = max(size, a.size)
@@ -43,7 +45,7 @@ func (p *poolState) sizeOf(f Family) (size int64) {
 	return size
 }
 
-// SetPools replaces the pools. Where ranges overlap, the older pool keeps the overlap.
+// SetPools replaces the pools. An address that is in several pools belongs to the oldest.
 func (l *Ledger) SetPools(pools []Pool) {
 	pools = slices.Clone(pools)
 	slices.SortFunc(pools, func(a, b Pool) int { return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name)) })
@@ -54,7 +56,7 @@ func (l *Ledger) SetPools(pools []Pool) {
 		var own []Range
 		var cuts []cut
 		for _, r := range p.Ranges {
-			// Within a pool, what an earlier range has isn't an overlap that anybody must mend.
+			// Overlaps within one pool are harmless and are not reported.
 			rest, _ := r.subtract(own)
 			for _, older := range taken {
 				var next []Range
@@ -100,20 +102,20 @@ func (l *Ledger) SetPools(pools []Pool) {
 	}
 }
 
-// Counts of a pool.
+// Counts summarizes the state of a pool.
 type Counts struct {
-	// Free addresses that can be granted; Granted; and Releasing, Moved included. By port: numbers of ports that nobody holds
-	// with any protocol, and grants of ports.
+	// Free, Allocated and Releasing count addresses, or ports in a per-port pool. Releasing includes
+	// Moved entries. A port number is free only if no protocol uses it.
 	Free, Granted, Releasing int64
-	// Outside are those granted or being released that lie in none of the pool's ranges of addresses, or ports of hosts, any more.
+	// OutOfRange counts the entries that are no longer within the pool's address or host port ranges.
 	Outside int64
-	// Hostless: it has the addresses of hosts, and none is known.
+	// NoHosts is true if the pool uses proxy host addresses and none is known.
 	Hostless bool
-	// Overlaps names the older pools that keep some of this pool's ranges.
+	// Overlaps lists the older pools that own part of this pool's ranges.
 	Overlaps []string
 }
 
-// CountsOf counts a pool.
+// CountsOf returns the counts of a pool, or zero counts if the pool does not exist.
 func (l *Ledger) CountsOf(pool string) Counts {
 	p := l.pools[pool]
 	if p == nil {

@@ -10,10 +10,11 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// SetHosts replaces the own addresses of the proxies' hosts, by pool of proxies. Away are those of hosts that can't serve now, and may again.
+// SetHosts replaces the proxy host addresses, keyed by proxy pool. inactiveHosts holds the
+// addresses of hosts that cannot serve now but may return.
 func (l *Ledger) SetHosts(hosts, away map[string][]netip.Addr) { l.hosts, l.away = hosts, away }
 
-// OfHosts names the pools that have the addresses of hosts.
+// HostPools returns the names of the pools that use proxy host addresses.
 func (l *Ledger) OfHosts() []string {
 	var out []string
 	for name, p := range l.pools {
@@ -24,7 +25,7 @@ func (l *Ledger) OfHosts() []string {
 	return out
 }
 
-// OnHosts are the LoadBalancers that hold ports of the hosts of a pool of proxies, each once.
+// HostPortHolders returns the distinct LoadBalancers that hold host ports in a proxy pool.
 func (l *Ledger) OnHosts(proxyPool string) []Ref {
 	seen := map[Ref]struct{}{}
 	for w, name := range l.byPort {
@@ -37,19 +38,22 @@ func (l *Ledger) OnHosts(proxyPool string) []Ref {
 	return slices.Collect(maps.Keys(seen))
 }
 
-// hostsHave says that hosts have an address of the family. While none is known, any may be.
+// hostsHaveFamily reports whether a host of the proxy pool has an address in the family. It returns
+// true if no host is known yet.
 func (l *Ledger) hostsHave(proxyPool string, f Family) bool {
 	return len(l.hosts[proxyPool]) == 0 || slices.ContainsFunc(l.hosts[proxyPool], f.Has)
 }
 
-// gone says that an entry is of hosts, none of which has an address of its family, or may have it again.
+// lostHostFamily reports whether e is a host port in an IP family that no active or inactive host
+// has.
 func (l *Ledger) gone(e Entry) bool {
 	f := FamilyOf(e.Address)
 	return e.OfHosts() && !l.hostsHave(e.ProxyPool, f) && !slices.ContainsFunc(l.away[e.ProxyPool], f.Has)
 }
 
-// rehoused grants its ports of hosts anew where no host has an address of their family, and any family will do: they were
-// granted before a host was known, or all those have gone.
+// switchHostFamily reallocates the host ports of a LoadBalancer that accepts any family if no host
+// has their current family. This happens if the ports were allocated before any host was known, or
+// if the hosts were replaced. It returns nil if the ports stay where they are.
 func (c *chooser) rehoused(granted []Entry) []Step {
 	pool := granted[0].Pool
 	if c.family != AnyFamily || slices.ContainsFunc(granted, func(e Entry) bool {
@@ -58,12 +62,13 @@ func (c *chooser) rehoused(granted []Entry) []Step {
 		return nil
 	}
 	c.leaving[pool] += len(granted)
-	s, _ := c.fresh() // why it stays is that no host serves it, which its proxies say
+	s, _ := c.fresh() // On failure, the proxies already report that no host serves the ports.
 	c.leaving[pool] -= len(granted)
 	return s
 }
 
-// rehomed are the entries of a LoadBalancer of any family without those that are gone, once one of hosts takes their place.
+// withoutReplaced filters out the host ports that switchHostFamily has replaced with ports of the
+// other family.
 func (c *chooser) rehomed(granted []Entry) []Entry {
 	if c.family != AnyFamily || !slices.ContainsFunc(granted, func(e Entry) bool { return e.OfHosts() && !c.gone(e) }) {
 		return granted
@@ -71,7 +76,8 @@ func (c *chooser) rehomed(granted []Entry) []Entry {
 	return slices.DeleteFunc(slices.Clone(granted), c.gone)
 }
 
-// poolOfHost is the first of the pools that has the addresses of hosts, if want is one of them; else nil.
+// poolOfHost returns the first of the request's pools that has want as a proxy host address, or
+// nil.
 func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 	for _, name := range c.Pools {
 		if p := c.pools[name]; p != nil && p.Hosts == c.ProxyPool && p.Hosts != "" && slices.Contains(c.hosts[p.Hosts], want) {
@@ -81,8 +87,9 @@ func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 	return nil
 }
 
-// freshPorts grants all ports together on the first address of the pool where nobody else has one of them. What is
-// asked for by name is granted while the hub is restored too.
+// allocatePorts allocates all requested ports on the first address of the pool where they are all
+// available. explicit is true if the LoadBalancer requested a specific address, which is allowed
+// even while the pool is being restored.
 func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *diag.Problem) {
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
@@ -119,10 +126,10 @@ func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *diag.Problem
 	if len(ranges) == 1 && ranges[0].Size() == 1 {
 		return c.portsAt(pool, ranges[0].First)
 	}
-	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Others hold %s on each address of address pool %s: use other ports, or ask the hub's operator to extend the pool. They are granted as soon as they are free on one address.", portList(c.Ports), pool.Name)
+	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Other load balancers use %s on each address of address pool %s. Use other ports, or ask the Fairlead administrator to extend the pool. Allocation is retried automatically.", portList(c.Ports), pool.Name)
 }
 
-// firstWith is the first address of the pool on which it can have all ports.
+// firstAvailable returns the first address of the pool on which all requested ports are available.
 func (c *chooser) firstWith(pool *poolState) (netip.Addr, bool) {
 	for _, a := range pool.allocators(c.family) {
 		if a.size == 0 || slices.ContainsFunc(c.Ports, func(p Port) bool { return c.everywhere(pool, a, p) }) {
@@ -139,7 +146,8 @@ func (c *chooser) firstWith(pool *poolState) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// everywhere says that others hold a port on every address of a family, without a look at each.
+// portExhausted reports whether other LoadBalancers hold p on every address of a. It uses counters
+// to avoid scanning the addresses.
 func (c *chooser) everywhere(pool *poolState, a *allocator, p Port) bool {
 	f := FamilyOf(a.ranges[0].First)
 	others := pool.everywhere[familyPort{f, p}]
@@ -153,12 +161,13 @@ func (c *chooser) everywhere(pool *poolState, a *allocator, p Port) bool {
 	return int64(others) >= a.size
 }
 
-// canHave says that it can have all ports at an address, bounds aside.
+// allAvailable reports whether all requested ports are available on an address, ignoring quotas.
 func (c *chooser) canHave(pool *poolState, at netip.Addr) bool {
 	return !slices.ContainsFunc(c.Ports, func(p Port) bool { return !c.available(pool, at, p) })
 }
 
-// hadPorts grants the ports on the first address of the pool where the namespace has some already: none of its addresses is more.
+// reuseAddress allocates the ports on an address that the namespace already uses, which consumes no
+// address quota. It returns nil if that is not possible.
 func (c *chooser) hadPorts(pool *poolState) []Step {
 	if c.Owner.Quota.Addresses == Unbounded || c.checkQuota(pool, more{}) != nil {
 		return nil
@@ -174,7 +183,7 @@ func (c *chooser) hadPorts(pool *poolState) []Step {
 	return nil
 }
 
-// taken tells the reasons that another address may not have.
+// isInUseReason reports whether reason is a conflict that a different address might avoid.
 func taken(reason string) bool {
 	return reason == clusterv1.ReasonPortInUse || reason == clusterv1.ReasonAddressInUse
 }
@@ -190,7 +199,7 @@ func portList(ports []Port) string {
 	return "one of the ports " + diag.List(names, 3)
 }
 
-// portsAt grants all ports at one address, or none.
+// portsAt allocates either all requested ports on one address or none.
 func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *diag.Problem) {
 	var steps []Step
 	for _, p := range c.Ports {
@@ -211,7 +220,7 @@ func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *diag.Problem
 	return steps, nil
 }
 
-// moreFor is what steps at an address take beyond what the namespace holds.
+// deltaFor returns the additional quota that the steps would consume.
 func (c *chooser) moreFor(pool *poolState, at netip.Addr, steps []Step) (m more) {
 	for _, s := range steps {
 		if s.Action == Create {
@@ -224,7 +233,8 @@ func (c *chooser) moreFor(pool *poolState, at netip.Addr, steps []Step) (m more)
 	return m
 }
 
-// port says what is to be done for it to have a port at an address of the pool, or why it can't.
+// portStep returns the step that gives the LoadBalancer one port on an address, or the problem that
+// prevents it.
 func (c *chooser) port(pool *poolState, at netip.Addr, p Port) (Step, *diag.Problem) {
 	w := What{at, pool.Hosts, p}
 	e, held := c.entries[c.byPort[w]]
@@ -238,23 +248,24 @@ func (c *chooser) port(pool *poolState, at netip.Addr, p Port) (Step, *diag.Prob
 		return Step{Change, e}, nil
 	}
 	if pool.Hosts != "" && !pool.HostPorts.Contains(p.Number) {
-		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted, "Port %s can't be had from address pool %s, which gives the ports %s of the proxies' hosts: use one of those, or another pool.", p, pool.Name, pool.HostPorts)
+		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted, "Port %s is not allowed by address pool %s, which offers only ports %s. Use a port in that range, or another pool.", p, pool.Name, pool.HostPorts)
 	}
 	if whole, ok := c.At(at); ok {
-		return Step{}, diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is held as a whole by %s: want another, or none.", at, c.whose(whole))
+		return Step{}, diag.Problemf(clusterv1.ReasonAddressInUse, "Address %s is held exclusively by %s. Request another address, or remove the request.", at, c.whose(whole))
 	}
 	switch {
 	case e.Phase == Moved:
-		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s moved to another hub with its holder: use another, or have the hub's operator delete the Address %s once no other hub serves it.", diag.Capitalize(w.String()), e.Name)
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is reserved for a load balancer that moved to another hub cluster. Use another port, or ask the Fairlead administrator to delete Address %s once it is unused.", diag.Capitalize(w.String()), e.Name)
 	case e.Phase == Releasing:
-		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s: it is granted as soon as every proxy has stopped serving it.", diag.Capitalize(w.String()), c.whose(e))
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s. It will be allocated once all proxies have stopped serving it.", diag.Capitalize(w.String()), c.whose(e))
 	case pool.Hosts != "":
-		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s: use another port.", diag.Capitalize(w.String()), c.whose(e))
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port.", diag.Capitalize(w.String()), c.whose(e))
 	}
-	return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s: use another port, or another address.", diag.Capitalize(w.String()), c.whose(e))
+	return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port or address.", diag.Capitalize(w.String()), c.whose(e))
 }
 
-// available says that it has a port at an address of the pool, or can have it, bounds aside.
+// available reports whether the LoadBalancer holds or can get a port on an address, ignoring
+// quotas.
 func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	if _, whole := c.byAddress[at]; whole || pool.Hosts != "" && !pool.HostPorts.Contains(p.Number) {
 		return false
@@ -268,7 +279,7 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	return mine && (e.Phase == Granted || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
 }
 
-// whose says who holds an entry, and names nothing of another tenant.
+// describeHolder formats the holder of e for a message without revealing another tenant's names.
 func (c *chooser) whose(e Entry) string {
 	for _, h := range e.Holders {
 		if h.Namespace == c.Namespace {
@@ -278,8 +289,9 @@ func (c *chooser) whose(e Entry) string {
 	return "another tenant"
 }
 
-// keepPorts is for a LoadBalancer that has ports of an address: it keeps those that it still asks for, and gets the others
-// that it can have there. Where it can have none of those that it asks for, it moves.
+// keepPorts handles a LoadBalancer that already has per-port entries. It keeps the ports that are
+// still requested and adds the available new ones on the same address. It moves to another address
+// only if no requested port is available on the current one.
 func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *diag.Problem) {
 	pool := c.pools[kept.Pool]
 	steps, all := []Step(nil), []Step(nil)
@@ -294,7 +306,7 @@ func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *diag.Problem)
 		}
 	}
 	if p := c.checkFrozen(kept.Pool); p != nil && len(steps) < len(all) {
-		return all, p // what it wants no more may be what runs
+		return all, p // Frozen proxies may still serve the removed ports.
 	}
 	note := c.checkProxies(kept)
 	before := c.leaving[kept.Pool]
@@ -316,14 +328,15 @@ func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *diag.Problem)
 			return s, nil
 		}
 	}
-	c.leaving[kept.Pool] = before // nothing goes
+	c.leaving[kept.Pool] = before // No ports are released after all.
 	return all, note
 }
 
-// otherPorts are those that it can have beside those that it has at an address, and why not all.
+// addPorts returns steps for the newly requested ports that are available on the address of kept,
+// and a problem if some are not.
 func (c *chooser) otherPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, note *diag.Problem) {
 	if pool == nil {
-		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist any more: the hub's operator creates it, or delete the LoadBalancer and create it again.", kept.Pool)
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s no longer exists. Recreate the load balancer, or ask the Fairlead administrator to restore the pool.", kept.Pool)
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
@@ -356,7 +369,7 @@ func (c *chooser) otherPorts(pool *poolState, kept Entry, has map[Port]bool) (go
 	return got, note
 }
 
-// freePorts is how many numbers of ports nobody holds, with whatever protocol.
+// freePorts returns how many port numbers in the pool are not used by any protocol.
 func (p *poolState) freePorts() int64 {
 	if p.Hosts != "" {
 		used := map[int32]struct{}{}

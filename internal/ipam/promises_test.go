@@ -11,13 +11,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// queue is a ledger with those who wait for it, as its keeper serves them: whenever something may have come free, all who wait
-// are asked again, the oldest first.
+// queue mimics the manager's allocator: it retries all pending requests, oldest first, whenever an
+// address may have been freed.
 type queue struct {
 	*Ledger
 	asks    map[Ref]Needs
 	waiting map[Ref]bool
-	had     map[Ref][]netip.Addr // where each was granted something last
+	had     map[Ref][]netip.Addr // most recent addresses of each LoadBalancer
 }
 
 func (q *queue) serve(t *rapid.T) {
@@ -33,7 +33,7 @@ func (q *queue) serve(t *rapid.T) {
 			for _, older := range refs[:i] {
 				o := q.asks[older]
 				if q.waiting[older] && o.Namespace == n.Namespace && slices.Equal(o.Ports, n.Ports) && slices.Equal(o.Wanted, n.Wanted) {
-					t.Fatalf("%s overtook %s, who asks for the same and is older", r, older)
+					t.Fatalf("%s was served before the older identical request %s", r, older)
 				}
 			}
 		}
@@ -50,14 +50,14 @@ func placesOf(l *Ledger, r Ref) (out []netip.Addr) {
 	return out
 }
 
-// portsOf are those that are granted to it.
+// portsOf returns the ports that are allocated to r.
 func (q *queue) portsOf(r Ref) []Port {
 	return portsOf(r, slices.DeleteFunc(q.HeldBy(r), func(e Entry) bool { return e.Phase != Granted }))
 }
 
-// TestEveryPoolKeepsItsPromises drives a ledger and its waiters with random events: addresses that are granted whole, by port,
-// or as ports of the proxies' hosts. No socket ever has two holders; nobody is moved or cut who asks for what he has; who asked
-// first for the same gets it first; and once others are gone, all who wait are served.
+// This test runs random operations against each type of pool. A port never has two holders, an
+// unchanged request keeps its address, identical requests are served oldest first, and every
+// pending request succeeds once the other holders are gone.
 func TestEveryPoolKeepsItsPromises(t *testing.T) {
 	pools := map[string]func() Pool{
 		"whole": func() Pool {
@@ -105,10 +105,10 @@ func keepPromises(t *rapid.T, p Pool) {
 		q.check(t, p)
 	}
 	t.Repeat(map[string]func(*rapid.T){
-		"ask": func(t *rapid.T) {
+		"request": func(t *rapid.T) {
 			clock++
 			n := needs(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), fmt.Sprintf("lb-%d", clock))
-			n.Created, n.Ports = time.Unix(clock/2, 0), ports() // two a second: then the name decides
+			n.Created, n.Ports = time.Unix(clock/2, 0), ports() // Pairs share a timestamp to exercise ordering by name.
 			q.asks[n.Ref], q.waiting[n.Ref] = n, true
 			settle()
 		},
@@ -122,10 +122,10 @@ func keepPromises(t *rapid.T, p Pool) {
 				if !q.waiting[r] {
 					d := grantAll(q.Ledger, n)
 					if d.Waits() {
-						t.Fatalf("%s lost what it had: %s", r, d.Message)
+						t.Fatalf("%s lost its address: %s", r, d.Message)
 					}
 					if after := placesOf(q.Ledger, r); len(intersect(had, n.Ports)) > 0 && !slices.Equal(before, after) {
-						t.Fatalf("%s moved from %v to %v, and kept a port", r, before, after)
+						t.Fatalf("%s moved from %v to %v although it kept a port", r, before, after)
 					}
 				}
 				settle()
@@ -134,19 +134,19 @@ func keepPromises(t *rapid.T, p Pool) {
 		"again": func(*rapid.T) {
 			if r, ok := some(q.asks); ok && !q.waiting[r] {
 				before, had := placesOf(q.Ledger, r), intersect(q.portsOf(r), q.asks[r].Ports)
-				// One that has no port that it asks for moves to where it can have one.
+				// A LoadBalancer may move only if it holds none of its requested ports.
 				if d := grantAll(q.Ledger, q.asks[r]); d.Waits() || len(had) > 0 && !slices.Equal(before, placesOf(q.Ledger, r)) {
-					t.Fatalf("%s asked again and was moved: %+v", r, d)
+					t.Fatalf("%s moved although its request did not change: %+v", r, d)
 				}
 			}
 		},
-		"leave": func(*rapid.T) {
+		"release": func(*rapid.T) {
 			if r, ok := some(q.asks); ok {
 				q.leave(r)
 				settle()
 			}
 		},
-		"prove": func(t *rapid.T) {
+		"free": func(t *rapid.T) {
 			for _, e := range q.All() {
 				if e.Phase == Releasing && rapid.Bool().Draw(t, "gone") {
 					q.Delete(e.Name)
@@ -154,7 +154,7 @@ func keepPromises(t *rapid.T, p Pool) {
 			}
 			settle()
 		},
-		"another manager": func(*rapid.T) {
+		"restart manager": func(*rapid.T) {
 			entries := q.All()
 			rand.New(rand.NewSource(clock)).Shuffle(len(entries), func(i, j int) { entries[i], entries[j] = entries[j], entries[i] })
 			hosts := q.hosts
@@ -162,13 +162,13 @@ func keepPromises(t *rapid.T, p Pool) {
 			q.SetPools([]Pool{p})
 			q.SetHosts(hosts, nil)
 			for _, e := range entries {
-				e.Created = time.Unix(1, 0) // those that are written have an age
+				e.Created = time.Unix(1, 0) // Persisted entries have a creation time.
 				q.Set(e)
 			}
 			settle()
 		},
 	})
-	// An end: as those who hold something go, and are proven gone, each who waits is served.
+	// Release all holders repeatedly. Every pending request must eventually succeed.
 	for len(q.waiting) > 0 {
 		before := len(q.asks)
 		for _, e := range q.All() {
@@ -183,7 +183,7 @@ func keepPromises(t *rapid.T, p Pool) {
 			}
 		}
 		if len(q.asks) == before {
-			t.Fatalf("these wait for ever: %v", q.waiting)
+			t.Fatalf("requests were never served: %v", q.waiting)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (q *queue) leave(r Ref) {
 	delete(q.waiting, r)
 }
 
-// check holds the ledger to what must always be true.
+// check verifies the allocation invariants.
 func (q *queue) check(t *rapid.T, p Pool) {
 	type socket struct {
 		a netip.Addr
@@ -208,7 +208,7 @@ func (q *queue) check(t *rapid.T, p Pool) {
 	var granted, releasing int64
 	for _, e := range q.All() {
 		if e.Name != e.What().Name() {
-			t.Fatalf("%s holds %s", e.Name, e.What())
+			t.Fatalf("entry name %s does not match key %s", e.Name, e.What())
 		}
 		if e.Phase == Granted {
 			granted++
@@ -223,17 +223,17 @@ func (q *queue) check(t *rapid.T, p Pool) {
 				}
 				holder[s] = h.Ref
 				if e.ByPort() && port != e.Port {
-					t.Fatalf("%s names port %s", e.Name, port)
+					t.Fatalf("entry %s lists unrelated port %s", e.Name, port)
 				}
 			}
 		}
 	}
 	if c := q.CountsOf("public"); c.Granted != granted || c.Releasing != releasing {
-		t.Fatalf("counted %+v of %d granted, %d releasing", c, granted, releasing)
+		t.Fatalf("counts = %+v, want %d allocated and %d releasing", c, granted, releasing)
 	}
 	for r := range q.asks {
 		if at := placesOf(q.Ledger, r); len(at) > 1 || len(at) == 0 && !q.waiting[r] {
-			t.Fatalf("%s has %v", r, at)
+			t.Fatalf("%s has addresses %v, want exactly one", r, at)
 		}
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// Range is the addresses from First to Last, both included, of one family.
+// Range is an inclusive range of addresses of one family.
 type Range struct{ First, Last netip.Addr }
 
-// ParseRange reads a CIDR, or two addresses as first-last.
+// ParseRange parses a CIDR or a range of the form first-last.
 func ParseRange(s string) (Range, error) {
 	if first, last, ok := strings.Cut(s, "-"); ok {
 		a, err := netip.ParseAddr(strings.TrimSpace(first))
@@ -27,10 +27,10 @@ func ParseRange(s string) (Range, error) {
 		}
 		a, b = a.Unmap(), b.Unmap()
 		if a.Zone() != "" || b.Zone() != "" || a.Is4() != b.Is4() {
-			return Range{}, fmt.Errorf("range %q: both addresses must be of one family, without a zone", s)
+			return Range{}, fmt.Errorf("range %q: both addresses must have the same IP family and no zone", s)
 		}
 		if b.Less(a) {
-			return Range{}, fmt.Errorf("range %q: the first address must not be above the last", s)
+			return Range{}, fmt.Errorf("range %q: the first address must not be greater than the last", s)
 		}
 		return Range{a, b}, nil
 	}
@@ -56,7 +56,7 @@ func lastOf(p netip.Prefix) netip.Addr {
 	return a
 }
 
-// Contains says whether the address lies in the range.
+// Contains reports whether the address is in the range.
 func (r Range) Contains(a netip.Addr) bool {
 	return a.Is4() == r.First.Is4() && !a.Less(r.First) && !r.Last.Less(a)
 }
@@ -68,7 +68,7 @@ func (r Range) String() string {
 	return r.First.String() + "-" + r.Last.String()
 }
 
-// Size is the number of addresses, at most math.MaxInt64.
+// Size returns the number of addresses, capped at math.MaxInt64.
 func (r Range) Size() int64 {
 	n := new(big.Int).SetBytes(r.Last.AsSlice())
 	n.Sub(n, new(big.Int).SetBytes(r.First.AsSlice()))
@@ -79,7 +79,8 @@ func (r Range) Size() int64 {
 	return n.Int64()
 }
 
-// subtract returns what of r lies in none of the cuts, ascending, and the parts that do.
+// subtract returns the parts of r outside the given ranges, in ascending order, and the parts
+// inside them.
 func (r Range) subtract(cuts []Range) (rest, cut []Range) {
 	rest = []Range{r}
 	for _, c := range cuts {
@@ -121,26 +122,25 @@ func maxAddr(a, b netip.Addr) netip.Addr {
 	return a
 }
 
-// PortRange is the ports from First to Last, both included; the zero range has none.
+// PortRange is an inclusive range of port numbers. The zero value is empty.
 type PortRange struct{ First, Last int32 }
 
-// ParsePortRange reads first-last, within 1 to 65535.
+// ParsePortRange parses a range of the form first-last, with ports from 1 to 65535.
 func ParsePortRange(s string) (PortRange, error) {
 	first, last, ok := strings.Cut(s, "-")
 	a, err := strconv.ParseUint(first, 10, 16)
 	b, other := strconv.ParseUint(last, 10, 16)
 	if !ok || err != nil || other != nil || a == 0 || b < a {
-		return PortRange{}, fmt.Errorf("ports %q: must be first-last, within 1 to 65535, such as 20000-29999", s)
+		return PortRange{}, fmt.Errorf("ports %q: must be first-last with ports from 1 to 65535, such as 20000-29999", s)
 	}
 	return PortRange{int32(a), int32(b)}, nil
 }
 
-// Contains says whether a port lies in the range.
+// Contains reports whether the port is in the range.
 func (r PortRange) Contains(n int32) bool { return n > 0 && r.First <= n && n <= r.Last }
 
 func (r PortRange) String() string { return fmt.Sprintf("%d-%d", r.First, r.Last) }
 
-// size is how many ports there are.
 func (r PortRange) size() int64 {
 	if r.First == 0 {
 		return 0

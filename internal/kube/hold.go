@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 )
 
-// Guard puts a finalizer on an object, so that a deletion waits for LetGo. It writes once an object.
+// AddFinalizer patches a finalizer onto o. It does nothing if o already has it or is being deleted.
 func Guard(ctx context.Context, c client.Client, o client.Object, finalizer string) error {
 	if o.GetDeletionTimestamp() != nil || controllerutil.ContainsFinalizer(o, finalizer) {
 		return nil
@@ -19,7 +19,7 @@ func Guard(ctx context.Context, c client.Client, o client.Object, finalizer stri
 	return finalizers(ctx, c, o, func() { controllerutil.AddFinalizer(o, finalizer) })
 }
 
-// LetGo takes it off. An object that is gone is no error.
+// RemoveFinalizer removes a finalizer from o with a patch. It ignores NotFound errors.
 func LetGo(ctx context.Context, c client.Client, o client.Object, finalizer string) error {
 	if !controllerutil.ContainsFinalizer(o, finalizer) {
 		return nil
@@ -34,12 +34,12 @@ func finalizers(ctx context.Context, c client.Client, o client.Object, change fu
 	}
 	change()
 	if err := c.Patch(ctx, o, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager)); err != nil {
-		return fmt.Errorf("writing finalizers of %T %s: %w", o, o.GetName(), err)
+		return fmt.Errorf("patching finalizers of %T %s: %w", o, o.GetName(), err)
 	}
 	return nil
 }
 
-// SayHeld sets or takes away the condition that says what holds a deletion; message "" : nothing does.
+// SetDeletionBlocked sets the DeletionBlocked condition, or removes it if message is empty.
 func SayHeld(conditions *[]metav1.Condition, generation int64, message string) {
 	if message == "" {
 		meta.RemoveStatusCondition(conditions, v1alpha1.ConditionDeletionHeld)
@@ -50,10 +50,11 @@ func SayHeld(conditions *[]metav1.Condition, generation int64, message string) {
 	})
 }
 
-// EventFenced is the reason of the event about a proxy that was fenced.
+// EventFenced is the reason of the event that is recorded when a proxy is fenced.
 const EventFenced = "Fenced"
 
-// Fence says that a proxy can't serve, unless somebody has said so already; it returns whether it wrote.
+// Fence sets spec.fenced to declare that a proxy can no longer serve traffic. It keeps an existing
+// fence and reports whether it patched the Proxy.
 func Fence(ctx context.Context, c client.Client, p *v1alpha1.Proxy, f v1alpha1.Fence) (bool, error) {
 	if p.Spec.Fenced != nil {
 		return false, nil

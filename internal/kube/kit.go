@@ -19,26 +19,27 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// FieldManager is under which the manager writes.
+// FieldManager is the field manager name for the manager's writes.
 const FieldManager = "fairlead-manager"
 
-// SilentRelease is an AddressPool's onSilentProxy that takes a silent proxy for gone.
+// UnreachableProxyRelease is the unreachableProxyPolicy that releases addresses without waiting for
+// unreachable proxies.
 const SilentRelease v1alpha1.OnSilentProxy = "Release"
 
-// TenantByNamespace is the index of Tenants by the namespace that they name.
+// TenantByNamespace is the name of the cache index that looks up Tenants by their hub namespace.
 const TenantByNamespace = "namespace"
 
-// NamespaceKind is of namespaces, of which only metadata is read.
+// NamespaceKind is the GroupVersionKind for metadata-only reads of Namespaces.
 var NamespaceKind = schema.GroupVersionKind{Version: "v1", Kind: "Namespace"}
 
-// PatchStatus writes what differs between two states of an object's status. An
-// object that is gone is no error. It returns whether it wrote.
+// PatchStatus patches the status with the difference between old and next, and reports whether it
+// wrote anything. It ignores NotFound errors.
 func PatchStatus(ctx context.Context, c client.Client, old, next client.Object) (bool, error) {
 	return patchStatus(ctx, c, old, next, client.MergeFrom(old))
 }
 
-// PatchStatusAsRead is PatchStatus where the object is still what old says: else a part of this status
-// would stand beside a part of another, or on an object that was born under the same name since.
+// PatchStatusWithLock is like PatchStatus but fails with a conflict if the object has changed since
+// old was read. This avoids merging two different statuses or patching a recreated object.
 func PatchStatusAsRead(ctx context.Context, c client.Client, old, next client.Object) (bool, error) {
 	return patchStatus(ctx, c, old, next, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}))
 }
@@ -57,8 +58,8 @@ func patchStatus(ctx context.Context, c client.Client, old, next client.Object, 
 	return true, nil
 }
 
-// TenantOf returns the Tenant that a namespace belongs to, nil if it belongs to
-// none. Of several that name it the oldest has it.
+// TenantOf returns the Tenant that owns a namespace, or nil. If several Tenants claim the
+// namespace, the oldest owns it.
 func TenantOf(ctx context.Context, c client.Reader, namespace string) (*v1alpha1.Tenant, error) {
 	list := &v1alpha1.TenantList{}
 	if err := c.List(ctx, list, client.MatchingFields{TenantByNamespace: namespace}, client.UnsafeDisableDeepCopy); err != nil {
@@ -67,7 +68,8 @@ func TenantOf(ctx context.Context, c client.Reader, namespace string) (*v1alpha1
 	return policy.TenantOf(namespace, policy.Items(list.Items)).DeepCopy(), nil
 }
 
-// Handler turns two functions into an informer's handler.
+// Handler returns an informer event handler that calls set for added and updated objects and forget
+// for deleted ones.
 func Handler[T client.Object](set, forget func(T)) toolscache.ResourceEventHandler {
 	return toolscache.ResourceEventHandlerFuncs{
 		AddFunc: func(obj any) {
@@ -91,8 +93,9 @@ func Handler[T client.Object](set, forget func(T)) toolscache.ResourceEventHandl
 	}
 }
 
-// Versions remembers at which resource version an object's present content was
-// first seen, so that status writes move nothing. It is safe for concurrent use.
+// Versions tracks the resource version at which each object's current content was first observed.
+// Unlike the object's own resource version, it does not advance on status updates. It is safe for
+// concurrent use.
 type Versions struct {
 	mu   sync.Mutex
 	seen map[types.UID]sighting
@@ -103,10 +106,11 @@ type sighting struct {
 	version ack.Version
 }
 
-// NewVersions has seen nothing.
+// NewVersions returns an empty Versions.
 func NewVersions() *Versions { return &Versions{seen: map[types.UID]sighting{}} }
 
-// Of returns the version of o's present content: generation, labels and whether it is being deleted.
+// Of returns the resource version at which o's generation, labels and deletion state were first
+// observed. It returns 0 if the resource version cannot be parsed.
 func (v *Versions) Of(o client.Object) ack.Version {
 	version, err := ack.ParseVersion(o.GetResourceVersion())
 	if err != nil {
@@ -120,27 +124,27 @@ func (v *Versions) Of(o client.Object) ack.Version {
 	case ok && s.content == content:
 		return s.version
 	case ok && s.version > version:
-		return version // an older state than the one seen last
+		return version // o is stale, so keep the newer record.
 	}
 	v.seen[o.GetUID()] = sighting{content, version}
 	return version
 }
 
-// Forget drops an object that is gone.
+// Forget removes the record of a deleted object.
 func (v *Versions) Forget(o client.Object) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.seen, o.GetUID())
 }
 
-// Queue is a controller's queue, for those who wake it beside its watches. What
-// is added before the controller runs is dropped: it looks at everything at its start.
+// Queue lets code outside a controller's watches enqueue reconcile requests. Requests added before
+// the controller starts are dropped, because it reconciles all objects at startup.
 type Queue struct {
 	mu    sync.Mutex
 	queue workqueue.TypedRateLimitingInterface[reconcile.Request]
 }
 
-// Start is a source of the controller.
+// Start implements source.Source.
 func (q *Queue) Start(_ context.Context, queue workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -148,10 +152,10 @@ func (q *Queue) Start(_ context.Context, queue workqueue.TypedRateLimitingInterf
 	return nil
 }
 
-// Add wakes a key.
+// Add enqueues an object.
 func (q *Queue) Add(namespace, name string) { q.AddAfter(namespace, name, 0) }
 
-// AddAfter wakes a key after a while; of several times the earliest counts.
+// AddAfter enqueues an object after a delay. If it is already scheduled, the earlier time wins.
 func (q *Queue) AddAfter(namespace, name string, after time.Duration) {
 	q.mu.Lock()
 	queue := q.queue

@@ -8,15 +8,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// conflictPause is how long the cache gets to learn what somebody else wrote.
+// conflictRequeueDelay gives the cache time to observe the write that caused a conflict.
 const conflictPause = 20 * time.Millisecond
 
-// Patient takes a conflict for what it is: the cache lags, look again in a moment. It is no error that anybody must see.
-// Where there is another error, when to look again is the queue's to say, and the reconciler's word is dropped: of both,
-// controller-runtime takes the error, and logs that it was told two things.
+// RequeueOnConflict wraps a reconciler and turns conflict errors into a quick requeue, because they
+// only indicate a stale cache. For other errors it clears the result, which controller-runtime
+// would ignore with a warning.
 type Patient struct{ reconcile.Reconciler }
 
-// Reconcile asks the reconciler within.
+// Reconcile implements reconcile.Reconciler.
 func (p Patient) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	result, err := p.Reconciler.Reconcile(ctx, req)
 	switch {

@@ -9,8 +9,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Admit reads the TargetGroups of a namespace, and judges them by its Tenant's spec.quota.targets. Where that is not set nothing is read,
-// and all are admitted. The groups are shared with the cache.
+// Admit lists the TargetGroups in a namespace and evaluates them against the Tenant's
+// spec.quota.targets. Without a quota, it lists nothing and admits all targets. The returned groups
+// are shared with the cache and must not be modified.
 func Admit(ctx context.Context, c client.Reader, namespace string, tenant *v1alpha1.Tenant) ([]*v1alpha1.TargetGroup, translate.Admission, error) {
 	if tenant == nil || tenant.Spec.Quota == nil || tenant.Spec.Quota.Targets == nil {
 		return nil, translate.Admission{}, nil

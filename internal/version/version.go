@@ -1,9 +1,10 @@
-// Package version says which build this is.
+// Package version reports the version of this build.
 package version
 
 import "runtime/debug"
 
-// String is the module's version, else the commit it was built from, else "devel".
+// String returns the module version if it is known, otherwise "devel-" and the commit, or just
+// "devel".
 func String() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -1,9 +1,8 @@
-// Package apiretry turns a client configuration into one whose lists and watches
-// wait for an API server that is away, instead of failing.
+// Package apiretry provides client transports that handle an unreachable or overloaded API server.
 //
-// client-go's reflectors double their pause after each failure, up to 30 s with
-// jitter, and offer no way to change that where an informer makes them. After an outage of
-// ten seconds they would sleep on for as long again while the API server is back.
+// [WithReconnect] retries lists and watches at short intervals. Without it, client-go's informers
+// back off for up to 30 seconds, which is not configurable, and stay stale long after an outage
+// ends.
 //
-// WithRetryAfter is for all requests: none comes before the time that an API server told it.
+// [WithRetryAfter] delays requests as the API server's Retry-After header demands.
 package apiretry

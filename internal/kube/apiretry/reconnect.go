@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// first and most are the pauses between two tries.
+	// initialDelay and maxDelay bound the backoff between attempts.
 	first = 50 * time.Millisecond
 	most  = time.Second
-	// waking is how long an API server that has just come back may refuse: its
-	// authorizer reads the roles after it has begun to listen.
+	// startupGracePeriod is how long to retry error responses after an API server becomes reachable
+	// again. It starts listening before its authorizer has loaded the RBAC roles.
 	waking = 5 * time.Second
 )
 
-// Config returns a copy of a configuration whose lists and watches of informers wait.
-// Other requests fail as before.
+// WithReconnect returns a copy of cfg that retries informer lists and watches until the API server
+// is reachable. Other requests are not affected.
 func Config(cfg *rest.Config) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
 	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &patient{rt} })
@@ -31,14 +31,14 @@ func Config(cfg *rest.Config) *rest.Config {
 
 type patient struct{ next http.RoundTripper }
 
-// WrappedRoundTripper lets client-go find the transport below.
+// WrappedRoundTripper exposes the underlying transport to client-go.
 func (p *patient) WrappedRoundTripper() http.RoundTripper { return p.next }
 
 func (p *patient) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodGet || !informers(r) {
 		return p.next.RoundTrip(r)
 	}
-	back := time.Time{} // when the API server answered after it had been away
+	back := time.Time{} // time of the first response after the outage
 	away := false
 	for wait := first; ; wait = min(2*wait, most) {
 		res, err := p.next.RoundTrip(r)
@@ -59,25 +59,27 @@ func (p *patient) RoundTrip(r *http.Request) (*http.Response, error) {
 			return res, err
 		}
 		if err == nil {
-			_ = res.Body.Close() // of a refusal that nobody reads
+			_ = res.Body.Close() // Discard the error response before retrying.
 		}
 	}
 }
 
-// informers tells lists and watches of informers from other reads.
+// isInformerRequest reports whether r looks like an informer's list or watch.
 func informers(r *http.Request) bool {
 	q := r.URL.Query()
 	return q.Has("watch") || q.Has("resourceVersion")
 }
 
-// unreachable tells that the request never came to a server, or that nobody stands behind what took the connection: a load
-// balancer in front of an API server that is away accepts, and closes.
+// isUnreachable reports whether err means that the request did not reach an API server. This
+// includes resets and EOF, because a load balancer without backends accepts connections and then
+// closes them.
 func unreachable(err error) bool {
 	return !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) &&
 		(utilnet.IsConnectionRefused(err) || utilnet.IsConnectionReset(err) || errors.Is(err, io.EOF))
 }
 
-// unready tells what a server answers that does not know its roles yet, or not all its kinds.
+// isStartupStatus reports whether an API server may return this status while it is still loading
+// RBAC roles or CRDs.
 func unready(status int) bool {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusTooManyRequests, http.StatusServiceUnavailable:

@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// get asks an address for what an informer would.
+// get lists Pods with the given query through the reconnecting transport.
 func get(ctx context.Context, t *testing.T, address, query string) (*http.Response, error) {
 	t.Helper()
 	client, err := rest.HTTPClientFor(Config(&rest.Config{Host: "http://" + address}))
@@ -32,7 +32,7 @@ func get(ctx context.Context, t *testing.T, address, query string) (*http.Respon
 	return res, err
 }
 
-// closedAddress is one where nobody listens.
+// closedAddress returns a loopback address without a listener.
 func closedAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -43,7 +43,8 @@ func closedAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// serveAfter begins to serve after a while: at first it answers 403, as often as refusals says.
+// serveAfter starts a server after d that responds with 403 to the given number of requests and
+// with 200 afterward. It returns the request counter.
 func serveAfter(t *testing.T, address string, d time.Duration, refusals int32) *atomic.Int32 {
 	t.Helper()
 	asked := &atomic.Int32{}
@@ -79,11 +80,11 @@ func TestWatchWaitsForAServerBehindALoadBalancer(t *testing.T) {
 	}
 	defer l.Close()
 	closed := make(chan error, 1)
-	go func() { // the first three find nobody behind it
+	go func() { // Close the first three connections, like a load balancer without backends.
 		for range 3 {
 			c, err := l.Accept()
 			if err == nil {
-				// All of the request is read, else the close would be a reset.
+				// Read the whole request so that closing does not send a TCP reset.
 				_, err = http.ReadRequest(bufio.NewReader(c))
 				err = errors.Join(err, c.Close())
 			}
@@ -94,7 +95,7 @@ func TestWatchWaitsForAServerBehindALoadBalancer(t *testing.T) {
 		}
 		s := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 		closed <- nil
-		_ = s.Serve(l) // until the test ends
+		_ = s.Serve(l) // Serve returns when the test closes the listener.
 	}()
 	res, err := get(t.Context(), t, l.Addr().String(), "watch=true")
 	if err != nil || res.StatusCode != http.StatusOK {
@@ -114,7 +115,7 @@ func TestWatchWaitsForTheRolesOfAServerThatIsBack(t *testing.T) {
 		t.Fatalf("%v, %v", res, err)
 	}
 	if n := asked.Load(); n != 3 {
-		t.Errorf("asked %d times, want 3", n)
+		t.Errorf("got %d requests, want 3", n)
 	}
 }
 
@@ -131,14 +132,14 @@ func TestRefusalOfAServerThatWasThereIsAnAnswer(t *testing.T) {
 		t.Fatalf("%v, %v", res, err)
 	}
 	if asked != 1 {
-		t.Errorf("asked %d times, want once", asked)
+		t.Errorf("got %d requests, want 1", asked)
 	}
 }
 
 func TestOtherReadsFailAtOnce(t *testing.T) {
 	t.Parallel()
 	if _, err := get(t.Context(), t, closedAddress(t), ""); err == nil {
-		t.Error("nobody listens, and there was an answer")
+		t.Error("request to a closed port succeeded, want an error")
 	}
 }
 
@@ -147,6 +148,6 @@ func TestPatienceEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := get(ctx, t, closedAddress(t), "watch=true"); err == nil {
-		t.Error("nobody listens, and there was an answer")
+		t.Error("request to a closed port succeeded, want an error")
 	}
 }

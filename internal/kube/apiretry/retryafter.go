@@ -32,7 +32,7 @@ type retryAfterTransport struct {
 	until map[string]time.Time // by method and path
 }
 
-// WrappedRoundTripper lets client-go find the transport below.
+// WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *retryAfterTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
 func (t *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -40,7 +40,7 @@ func (t *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 	for wait := t.wait(key); wait > 0; wait = t.wait(key) {
 		if !backoff.Sleep(r.Context(), wait) {
 			if r.Body != nil {
-				_ = r.Body.Close() // nobody reads it
+				_ = r.Body.Close() // A RoundTripper must close the request body, even on errors.
 			}
 			return nil, r.Context().Err()
 		}

@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// server answers with a status and a Retry-After, as a RoundTripper.
+// server is a RoundTripper that responds with a fixed status and Retry-After header.
 type server struct {
 	status int
 	after  string
@@ -33,11 +33,11 @@ func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
 		path   string
 		waits  time.Duration
 	}{
-		{"too many", http.StatusTooManyRequests, "7", http.MethodPost, "/a", 7 * time.Second},
+		{"too many requests", http.StatusTooManyRequests, "7", http.MethodPost, "/a", 7 * time.Second},
 		{"unavailable", http.StatusServiceUnavailable, "7", http.MethodPost, "/a", 7 * time.Second},
-		{"unavailable, and says no time", http.StatusServiceUnavailable, "", http.MethodPost, "/a", 0},
-		{"no number", http.StatusTooManyRequests, "soon", http.MethodPost, "/a", 0},
-		{"no time", http.StatusTooManyRequests, "0", http.MethodPost, "/a", 0},
+		{"unavailable without Retry-After", http.StatusServiceUnavailable, "", http.MethodPost, "/a", 0},
+		{"not a number", http.StatusTooManyRequests, "soon", http.MethodPost, "/a", 0},
+		{"zero", http.StatusTooManyRequests, "0", http.MethodPost, "/a", 0},
 		{"a day", http.StatusTooManyRequests, "86400", http.MethodPost, "/a", maxRetryAfter},
 		{"server error", http.StatusInternalServerError, "7", http.MethodPost, "/a", 7 * time.Second},
 		{"a date", http.StatusServiceUnavailable, "Fri, 31 Dec 1999 23:59:59 GMT", http.MethodPost, "/a", 0},
@@ -68,15 +68,15 @@ func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
 					t.Fatal(err)
 				}
 				began := time.Now()
-				if c.waits > 0 { // the caller gives up before
+				if c.waits > 0 { // A request whose context expires during the delay is never sent.
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 					defer cancel()
 					if err := ask(ctx, c.method, c.path); !errors.Is(err, context.DeadlineExceeded) || s.asked != 1 {
-						t.Errorf("asked %d times, %v", s.asked, err)
+						t.Errorf("unexpected request count %d or error %v", s.asked, err)
 					}
 				}
 				if err := ask(t.Context(), c.method, c.path); err != nil || s.asked != 2 {
-					t.Errorf("asked %d times, %v", s.asked, err)
+					t.Errorf("unexpected request count %d or error %v", s.asked, err)
 				}
 				if waited := time.Since(began); waited < c.waits || waited > min(c.waits+c.waits/10, maxRetryAfter) {
 					t.Errorf("waited %s, want %s", waited, c.waits)

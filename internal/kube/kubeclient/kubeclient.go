@@ -15,28 +15,29 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// Scheme returns a new scheme with Kubernetes' own kinds and ours.
+// Scheme returns a new scheme with the built-in Kubernetes types and Fairlead's types.
 func Scheme() (*runtime.Scheme, error) {
 	s := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{
 		clientgoscheme.AddToScheme, clusterv1.AddToScheme, controlplanev1.AddToScheme, infrav1.AddToScheme, v1alpha1.AddToScheme,
 	} {
 		if err := add(s); err != nil {
-			return nil, fmt.Errorf("registering kinds: %w", err)
+			return nil, fmt.Errorf("registering API types: %w", err)
 		}
 	}
 	return s, nil
 }
 
-// LoadConfig reads a kubeconfig: the file named, else $KUBECONFIG, else the
-// home directory's, else the Pod's own. component names us in the user agent.
-// The client is not throttled: the API server's priority and fairness is.
+// LoadConfig loads the client configuration from the given file, $KUBECONFIG, ~/.kube/config or the
+// in-cluster environment, in that order. component becomes part of the user agent. Client-side rate
+// limiting is disabled in favor of API Priority and Fairness.
 func LoadConfig(kubeconfig, context, component string) (*rest.Config, error) {
 	cfg, _, err := LoadConfigAndNamespace(kubeconfig, context, component)
 	return cfg, err
 }
 
-// LoadConfigAndNamespace is LoadConfig with the context's namespace.
+// LoadConfigAndNamespace is like LoadConfig but also returns the namespace of the kubeconfig
+// context.
 func LoadConfigAndNamespace(kubeconfig, context, component string) (*rest.Config, string, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = kubeconfig

@@ -1,4 +1,4 @@
-// Package setup holds what the SetupWithManager methods of Fairlead's controllers share.
+// Package setup provides helpers for the SetupWithManager methods of Fairlead's controllers.
 package setup
 
 import (
@@ -124,14 +124,14 @@ func Recorder[T client.Object](m *Manager, action string) kube.Recorder[T] {
 	return eventsOf[T]{m.GetEventRecorder(m.Component), action}
 }
 
-// eventsOf records events of objects of one kind, all with one action. The recorder counts an event that comes again within
-// minutes. It tells objects apart by their versions too, so it gets them without.
+// typedRecorder records events with a fixed action for objects of one type.
 type eventsOf[T client.Object] struct {
 	events.EventRecorder
 	action string
 }
 
-// Event writes one.
+// Event records an event. It clears the object's resource version first, because client-go
+// aggregates repeated events only if their resource versions match.
 func (e eventsOf[T]) Event(o T, kind, reason, message string) {
 	c := o.DeepCopyObject().(client.Object)
 	c.SetResourceVersion("")

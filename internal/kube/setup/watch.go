@@ -72,7 +72,7 @@ func Request(namespace, name string) reconcile.Request {
 func (m *Manager) LoadBalancers(ctx context.Context, namespace string, match func(*clusterv1.LoadBalancer) bool) []reconcile.Request {
 	list := &clusterv1.LoadBalancerList{}
 	if err := m.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
-		m.Logger.Error("loadbalancers can't be listed", "namespace", namespace, "err", err)
+		m.Logger.Error("failed to list LoadBalancers", "namespace", namespace, "err", err)
 		return nil
 	}
 	var out []reconcile.Request
@@ -89,7 +89,7 @@ func (m *Manager) TenantsOf(namespace func(client.Object) string) func(context.C
 	return func(ctx context.Context, o client.Object) []reconcile.Request {
 		list := &v1alpha1.TenantList{}
 		if err := m.Client.List(ctx, list, client.MatchingFields{kube.TenantByNamespace: namespace(o)}); err != nil {
-			m.Logger.Error("tenants can't be listed", "namespace", namespace(o), "err", err)
+			m.Logger.Error("failed to list Tenants", "namespace", namespace(o), "err", err)
 		}
 		var out []reconcile.Request
 		for i := range list.Items {

@@ -7,17 +7,18 @@ import (
 )
 
 const (
-	// many urgent writes within window are a burst.
+	// A burst is burstSize urgent writes within burstWindow.
 	many   = 8
 	window = 500 * time.Millisecond
-	// most is how long a write yields at most.
+	// maxDeferral is the longest time that a write is deferred.
 	most = 3 * time.Second
-	// look is the time between two looks whether a burst is over.
+	// pollInterval is how often the Deferrer checks whether a burst has ended.
 	look = 100 * time.Millisecond
 )
 
-// Deferrer is where urgent writes go first. Keys of one lane, such as a tenant, yield to the urgent writes of that lane
-// only: nobody waits for others' bursts. It is safe for concurrent use.
+// Deferrer postpones low-priority writes during a burst of urgent writes. Keys are grouped into
+// lanes, typically one per tenant, and a burst defers only the keys in its own lane. It is safe for
+// concurrent use.
 type Deferrer[K comparable] struct {
 	lane func(K) string
 	wake func(K)
@@ -28,25 +29,26 @@ type Deferrer[K comparable] struct {
 	armed bool
 }
 
-// recent are the last urgent writes of a lane, a ring.
+// recentWrites is a ring buffer with the times of a lane's latest urgent writes.
 type recent struct {
 	at     [many]time.Time
 	oldest int
 }
 
-// hold is since when a key yields. One that was woken yields no more until the burst is over.
+// deferral records when a key was deferred. Once it has been enqueued again, the key is not
+// deferred for the rest of the burst.
 type hold struct {
 	since time.Time
 	woken bool
 }
 
-// NewDeferrer returns a Deferrer. lane says to whose burst a key belongs; wake is told once of each key that yielded, when it need
-// not any more.
+// NewDeferrer returns a Deferrer. lane maps a key to its lane. enqueue is called once for each
+// deferred key when its deferral ends.
 func NewDeferrer[K comparable](lane func(K) string, wake func(K)) *Deferrer[K] {
 	return &Deferrer[K]{lane: lane, wake: wake, lanes: map[string]*recent{}, held: map[K]hold{}}
 }
 
-// Urgent notes a write for k that traffic waits for.
+// RecordUrgent records a write for k that traffic depends on.
 func (w *Deferrer[K]) Urgent(k K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -63,7 +65,8 @@ func (w *Deferrer[K]) Urgent(k K) {
 
 func (r *recent) newest() time.Time { return r.at[(r.oldest+many-1)%many] }
 
-// Yields says that what is to be written for k, and is not urgent, should not be written now. k is woken later.
+// ShouldDefer reports whether the caller should postpone low-priority writes for k. If so, the
+// Deferrer enqueues k later.
 func (w *Deferrer[K]) Yields(k K) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,13 +82,13 @@ func (w *Deferrer[K]) Yields(k K) bool {
 	return !h.woken
 }
 
-// burst says whether there is one in k's lane; w.mu is held.
+// inBurst reports whether k's lane is in a burst. The caller must hold w.mu.
 func (w *Deferrer[K]) burst(k K, now time.Time) bool {
 	r := w.lanes[w.lane(k)]
 	return r != nil && now.Sub(r.at[r.oldest]) < window
 }
 
-// arm has held looked at soon; w.mu is held.
+// schedulePoll starts the poll timer unless it is running. The caller must hold w.mu.
 func (w *Deferrer[K]) arm() {
 	if !w.armed {
 		w.armed = true
@@ -93,7 +96,7 @@ func (w *Deferrer[K]) arm() {
 	}
 }
 
-// look wakes who need not yield any more.
+// poll enqueues the deferred keys whose burst has ended or that have waited for maxDeferral.
 func (w *Deferrer[K]) look() {
 	var woken []K
 	w.mu.Lock()

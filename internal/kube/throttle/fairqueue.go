@@ -8,38 +8,42 @@ import (
 )
 
 const (
-	// turnsRest is for how many times the length of a turn its lane rests after it, turnsRestMost how long at most.
+	// After processing a change, a lane pauses for cooldownFactor times the processing time, up to
+	// maxCooldown.
 	turnsRest     = 3
 	turnsRestMost = 2 * time.Second
-	// RequeueAfter is after how long a key asks for its turn again, if it isn't woken before.
+	// RequeueAfter is how long a caller should wait before calling TryAcquire again if its key is not
+	// enqueued sooner.
 	RequeueAfter = 2 * time.Second
 )
 
-// FairQueue has what goes on changing be followed a change at a time in each lane, such as a tenant, with a rest after each that is
-// longer where that took long: whoever changes much waits for himself, and takes a part of one server's time at most, however slow
-// that is. Several changes of a key that waits are followed as one. It is safe for concurrent use.
+// FairQueue keeps frequently changing objects from monopolizing a controller. Keys are grouped into
+// lanes, typically one per tenant. Each lane processes one change at a time and then pauses in
+// proportion to the processing time, so a busy tenant delays only itself. Changes to a waiting key
+// are coalesced. It is safe for concurrent use.
 type FairQueue[K comparable] struct {
 	wake func(K)
 
 	mu       sync.Mutex
-	followed map[K]string // the content
+	followed map[K]string // last processed content of each key
 	lanes    map[string]*lane[K]
 }
 
-// lane is where one turn is taken at a time.
+// lane is a group of keys whose changes are processed one at a time.
 type lane[K comparable] struct {
 	taken   bool
-	free    time.Time // when it has rested
-	waiting []K       // in their order
+	free    time.Time // end of the cooldown
+	waiting []K       // in arrival order
 }
 
-// NewFairQueue returns FairQueue in which every key is new. wake is told of keys that may ask again.
+// NewFairQueue returns an empty FairQueue. It calls enqueue when a waiting key should try again.
 func NewFairQueue[K comparable](wake func(K)) *FairQueue[K] {
 	return &FairQueue[K]{wake: wake, followed: map[K]string{}, lanes: map[string]*lane[K]{}}
 }
 
-// Take takes a key's turn to follow its content; nil: it is another's, and the key is woken. over is to be called when all that
-// follows was done. What was followed already needs no turn, nor does a key that is new.
+// TryAcquire acquires the named lane to process a change to key. The caller must call release when
+// it is done. If the lane is busy, TryAcquire returns nil and the key is enqueued later. New keys
+// and keys with unchanged content never wait.
 func (t *FairQueue[K]) Take(name string, key K, content string) (over func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +72,7 @@ func (t *FairQueue[K]) Take(name string, key K, content string) (over func()) {
 	return func() { t.over(l, now) }
 }
 
-// over ends a turn that began then.
+// release frees the lane and starts its cooldown.
 func (t *FairQueue[K]) over(l *lane[K], began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,7 +82,7 @@ func (t *FairQueue[K]) over(l *lane[K], began time.Time) {
 	time.AfterFunc(rest, func() { t.rested(l) })
 }
 
-// rested wakes who is next.
+// enqueueNext enqueues the first waiting key if the lane is available.
 func (t *FairQueue[K]) rested(l *lane[K]) {
 	t.mu.Lock()
 	if l.taken || len(l.waiting) == 0 || time.Now().Before(l.free) {
@@ -90,14 +94,15 @@ func (t *FairQueue[K]) rested(l *lane[K]) {
 	t.wake(next)
 }
 
-// Followed notes that a key's content needs no turn: it was made here of the one before.
+// MarkProcessed records content that the caller wrote itself, so that it does not count as a
+// change.
 func (t *FairQueue[K]) Followed(key K, content string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.followed[key] = content
 }
 
-// Forget drops a key that is gone.
+// Forget removes a deleted key from the named lane.
 func (t *FairQueue[K]) Forget(name string, key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,7 +110,8 @@ func (t *FairQueue[K]) Forget(name string, key K) {
 	t.leave(t.lanes[name], key)
 }
 
-// leave takes a key out of a lane, which may be nil, and has the next one woken; t.mu is held.
+// removeWaiter removes key from l, which may be nil, and enqueues the next key. The caller must
+// hold t.mu.
 func (t *FairQueue[K]) leave(l *lane[K], key K) {
 	if l == nil {
 		return

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// changer changes its key all the time, and does as it is told.
+// queueFixture wraps a FairQueue and records the keys that it enqueues.
 type changer struct {
 	turns *FairQueue[string]
 	woken []string
@@ -20,7 +20,7 @@ func newChanger() *changer {
 	return c
 }
 
-// takes asks for a turn, which takes that long; false: it must wait.
+// process holds the lane for the given duration. It returns false if the lane is unavailable.
 func (c *changer) takes(lane, key, content string, long time.Duration) bool {
 	over := c.turns.Take(lane, key, content)
 	if over == nil {
@@ -36,77 +36,78 @@ func TestChangesOfALaneAreFollowedOneAtATimeWithRests(t *testing.T) {
 		const long = 100 * time.Millisecond
 		c, began := newChanger(), time.Now()
 		for i := range 20 {
-			if !c.takes("loud", fmt.Sprint(i), "made", 0) {
-				t.Fatal("what is new waits")
+			if !c.takes("busy", fmt.Sprint(i), "created", 0) {
+				t.Fatal("a new key had to wait")
 			}
 		}
-		if !c.takes("loud", "0", "changed", long) {
-			t.Fatal("the first change waits")
+		if !c.takes("busy", "0", "changed", long) {
+			t.Fatal("the first change had to wait")
 		}
 		for _, key := range []string{"1", "2", "0"} {
-			if c.takes("loud", key, "changed more", long) {
-				t.Fatalf("%s has a turn while the lane rests", key)
+			if c.takes("busy", key, "changed more", long) {
+				t.Fatalf("%s acquired the lane during the cooldown", key)
 			}
 		}
-		if !c.takes("loud", "5", "made", 0) {
-			t.Error("what is followed already waits")
+		if !c.takes("busy", "5", "created", 0) {
+			t.Error("an unchanged key had to wait")
 		}
-		if c.takes("quiet", "q", "made", 0); !c.takes("quiet", "q", "changed", 0) {
-			t.Error("another lane waits")
+		if c.takes("quiet", "q", "created", 0); !c.takes("quiet", "q", "changed", 0) {
+			t.Error("a key in another lane had to wait")
 		}
 		for n, key := range []string{"1", "2", "0"} {
 			time.Sleep(turnsRest * long)
 			synctest.Wait()
 			if !slices.Equal(c.woken, []string{key}) {
-				t.Fatalf("%v are woken, should be %s, which is next", c.woken, key)
+				t.Fatalf("enqueued %v, want %s", c.woken, key)
 			}
-			if c.woken = nil; c.takes("loud", "19", "changed", long) {
-				t.Fatal("one that came later comes first")
+			if c.woken = nil; c.takes("busy", "19", "changed", long) {
+				t.Fatal("a later key overtook a waiting key")
 			}
-			if !c.takes("loud", key, fmt.Sprint("changed again ", n), long) {
-				t.Fatalf("%s was woken and has no turn", key)
+			if !c.takes("busy", key, fmt.Sprint("changed again ", n), long) {
+				t.Fatalf("%s was enqueued but could not acquire the lane", key)
 			}
 		}
-		// Four turns and three rests.
+		// Four changes are separated by three cooldowns.
 		if took := time.Since(began); took != 4*long+3*turnsRest*long {
-			t.Errorf("four turns of %s took %s", long, took)
+			t.Errorf("four changes of %s each took an unexpected total of %s", long, took)
 		}
 	})
 }
 
-// Who doesn't come for its turn holds up nobody for long, and who is gone nobody at all.
+// A key that never retries blocks the lane only briefly, and a deleted key does not block it at
+// all.
 func TestALaneGoesOnWithoutWhoIsNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newChanger()
 		for _, key := range []string{"a", "b", "c", "d"} {
-			c.takes("loud", key, "made", 0)
+			c.takes("busy", key, "created", 0)
 		}
-		c.takes("loud", "a", "changed", time.Millisecond)
+		c.takes("busy", "a", "changed", time.Millisecond)
 		for _, key := range []string{"b", "c", "d"} {
-			c.takes("loud", key, "changed", 0)
+			c.takes("busy", key, "changed", 0)
 		}
 		time.Sleep(RequeueAfter + time.Second)
-		if !c.takes("loud", "c", "changed", time.Millisecond) {
-			t.Error("b never came, and c still waits")
+		if !c.takes("busy", "c", "changed", time.Millisecond) {
+			t.Error("c is still blocked by b, which never retried")
 		}
 		c.woken = nil
 		time.Sleep(time.Second)
-		c.turns.Forget("loud", "b")
+		c.turns.Forget("busy", "b")
 		synctest.Wait()
 		if len(c.woken) == 0 || c.woken[len(c.woken)-1] != "d" {
-			t.Errorf("b is gone, and %v are woken", c.woken)
+			t.Errorf("enqueued %v after deleting b, want d last", c.woken)
 		}
-		if !c.takes("loud", "d", "changed", 0) {
+		if !c.takes("busy", "d", "changed", 0) {
 			t.Error("d still waits for b")
 		}
-		c.takes("loud", "a", "changed again", time.Millisecond)
+		c.takes("busy", "a", "changed again", time.Millisecond)
 		for _, key := range []string{"b", "c"} {
-			c.takes("loud", key, "changed again", 0)
+			c.takes("busy", key, "changed again", 0)
 		}
 		time.Sleep(time.Second)
-		c.turns.Followed("c", "made of it here")
-		if c.woken = nil; !c.takes("loud", "c", "made of it here", 0) {
-			t.Error("what was made here waits")
+		c.turns.Followed("c", "own write")
+		if c.woken = nil; !c.takes("busy", "c", "own write", 0) {
+			t.Error("content marked as processed had to wait")
 		}
 	})
 }
@@ -114,13 +115,13 @@ func TestALaneGoesOnWithoutWhoIsNext(t *testing.T) {
 func TestARestIsNoLongerThanItsBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newChanger()
-		c.takes("loud", "a", "made", 0)
-		c.takes("loud", "a", "changed", time.Minute)
-		c.takes("loud", "a", "changed again", 0)
+		c.takes("busy", "a", "created", 0)
+		c.takes("busy", "a", "changed", time.Minute)
+		c.takes("busy", "a", "changed again", 0)
 		time.Sleep(turnsRestMost)
 		synctest.Wait()
-		if !c.takes("loud", "a", "changed again", 0) {
-			t.Errorf("after %s it still rests", turnsRestMost)
+		if !c.takes("busy", "a", "changed again", 0) {
+			t.Errorf("the cooldown lasted longer than %s", turnsRestMost)
 		}
 	})
 }

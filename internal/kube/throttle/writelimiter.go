@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// WriteLimiter bounds how often what is only for people to read is written, by key: a sum that goes on changing is written after
-// pauses that double from From to UpTo, one that was left alone for a while after From again. It is safe for concurrent use.
+// WriteLimiter limits how often informational status is written for each key. While writes
+// continue, the interval between them doubles from MinInterval to MaxInterval. It resets after a
+// quiet period. It is safe for concurrent use.
 type WriteLimiter struct {
 	From, UpTo time.Duration
 
@@ -19,7 +20,8 @@ type pace struct {
 	pause   time.Duration
 }
 
-// Rest is how long a key is left as it is; 0 or less: it may be written now.
+// Delay returns how long to wait before the next write for key. A result of zero or less means no
+// wait.
 func (p *WriteLimiter) Rest(key string, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -27,7 +29,7 @@ func (p *WriteLimiter) Rest(key string, now time.Time) time.Duration {
 	return k.written.Add(k.pause).Sub(now)
 }
 
-// Wrote notes a write.
+// RecordWrite records a write for key and adjusts its interval.
 func (p *WriteLimiter) Wrote(key string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,7 +46,7 @@ func (p *WriteLimiter) Wrote(key string, now time.Time) {
 	p.of[key] = k
 }
 
-// Forget drops a key that is gone.
+// Forget removes the state of a deleted key.
 func (p *WriteLimiter) Forget(key string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

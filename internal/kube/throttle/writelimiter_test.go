@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// What goes on changing is written ever more rarely; what was left alone is written at once.
+// The interval grows while writes continue and resets after a quiet period.
 func TestWriteLimiter(t *testing.T) {
 	p := &WriteLimiter{From: time.Second, UpTo: 15 * time.Second}
 	now := time.Unix(0, 0)
@@ -17,23 +17,23 @@ func TestWriteLimiter(t *testing.T) {
 			p.Wrote("a", now)
 		}
 		if p.Rest("b", now) > 0 {
-			t.Fatal("another key waits for it")
+			t.Fatal("writes for key a delayed key b")
 		}
 	}
 	for i, want := range []time.Duration{0, 1, 3, 7, 15, 30, 45} {
 		if len(writes) <= i || writes[i] != want*time.Second {
-			t.Fatalf("written after %v, want pauses that double up to 15 s", writes)
+			t.Fatalf("got writes at %v, want intervals that double up to 15s", writes)
 		}
 	}
 	now = now.Add(time.Minute)
 	if rest := p.Rest("a", now); rest > 0 {
-		t.Errorf("after a minute it rests for %s", rest)
+		t.Errorf("delay after an idle minute = %s, want none", rest)
 	}
 	p.Wrote("a", now)
 	if rest := p.Rest("a", now); rest != time.Second {
-		t.Errorf("after a minute and a write it rests for %s, want %s", rest, time.Second)
+		t.Errorf("delay after an idle minute and one write = %s, want %s", rest, time.Second)
 	}
 	if p.Forget("a"); p.Rest("a", now) > 0 {
-		t.Error("it is remembered though it was forgotten")
+		t.Error("key is still delayed after Forget")
 	}
 }

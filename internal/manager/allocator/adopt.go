@@ -12,11 +12,13 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// annotationAdopted on an Address names the proxies by whose word the ledger says what it says, separated by commas.
+// annotationAdopted holds the comma-separated names of the proxies from whose claims an Address was
+// adopted.
 const annotationAdopted = "fairlead.dev/adopted-from"
 
-// Adopt takes in what frozen proxies serve of one address, or port that is granted by itself, against the ledger, all of their
-// claims. What is returned is written, or says why nothing is.
+// Adopt creates or updates an Address to match what the proxies still serve after a hub restore or
+// replacement. claims must contain all claims for the key. The result is either persisted or
+// explains why the address was not adopted.
 func (k *Keeper) Adopt(ctx context.Context, what ipam.What, claims []ipam.Claim, proxies []*ack.Proxy) (ipam.Adopted, error) {
 	name := what.Name()
 	for range attempts {
@@ -45,7 +47,7 @@ func (k *Keeper) Adopt(ctx context.Context, what ipam.What, claims []ipam.Claim,
 	return ipam.Adopted{}, fmt.Errorf("adopting address %s: %w", name, errBusy)
 }
 
-// adopters are who else speaks of an address; k.mu is held.
+// peers classifies the proxies that do not claim the named Address. The caller must hold k.mu.
 func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Adopters {
 	var out ipam.Adopters
 	r := k.objects[name]
@@ -54,7 +56,7 @@ func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	}
 	earlier := strings.Split(r.object.Annotations[annotationAdopted], ",")
 	byName := map[string]*ack.Proxy{}
-	var thawed []int64 // the epochs in which those did who follow the ledger
+	var thawed []int64 // the epoch in which each confirming proxy last resynchronized
 	for _, p := range proxies {
 		byName[p.Name] = p
 		if p.Out || slices.ContainsFunc(claims, func(c ipam.Claim) bool { return c.Proxy == p.Name }) {
@@ -69,16 +71,17 @@ func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy
 			out.Against = append(out.Against, p.Name)
 			thawed = append(thawed, p.Thawed)
 		case p.Boot != "" && (p.Live || !k.ledger.IgnoresSilent(r.object.Spec.Pool)):
-			out.Behind = append(out.Behind, p.Name) // it is restarted, silent, or yet to apply the latest
+			out.Behind = append(out.Behind, p.Name) // The proxy is restarting, unreachable or lagging.
 		}
 	}
 	claimants := map[string]struct{}{}
 	for _, c := range claims {
 		claimants[c.Proxy] = struct{}{}
 	}
-	// Who is new to the hub knows no better than its ledger, whatever epoch he adopted. Those know better who saw the hub change
-	// and brought its ledger to what they served, if that was in an epoch that the claimant hasn't adopted, or in a hub that it
-	// comes to from another; and if they are more than the claimants.
+	// A proxy that joined after the hub changed only mirrors the Address objects, so it is no
+	// evidence against a claim. A peer counts only if it resynchronized after a hub change, and
+	// either did so in a later epoch than the claimant's or the claimant comes from a different hub.
+	// Such peers must outnumber the claimants.
 	out.Overruled = func(proxy string) bool {
 		p := byName[proxy]
 		if p == nil {
@@ -95,7 +98,7 @@ func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	return out
 }
 
-// noteAdopted names on an Address that is about to be written by whose word it is.
+// setAdoptedFrom records the claiming proxies in an annotation on a.
 func noteAdopted(a *v1alpha1.Address, claims []ipam.Claim) {
 	names := map[string]struct{}{}
 	for _, c := range claims {
@@ -107,7 +110,7 @@ func noteAdopted(a *v1alpha1.Address, claims []ipam.Claim) {
 	a.Annotations[annotationAdopted] = strings.Join(slices.Sorted(maps.Keys(names)), ",")
 }
 
-// disagree notes that proxies contradict each other about an address, or don't any more; k.mu is held.
+// updateConflict records or clears the claim conflict for an Address. The caller must hold k.mu.
 func (k *Keeper) disagree(name string, d ipam.Adopted) {
 	before := k.disputes[name]
 	if slices.Equal(before.Proxies, d.Disagree) {
@@ -123,7 +126,7 @@ func (k *Keeper) disagree(name string, d ipam.Adopted) {
 	k.disputes[name] = Dispute{name, d.Disagree}
 }
 
-// poolOf names the pool that may grant what has the name.
+// poolOf returns the pool that the named Address belongs to.
 func (k *Keeper) poolOf(name string) (string, bool) {
 	w, err := ipam.ParseName(name)
 	if err != nil {
@@ -132,13 +135,13 @@ func (k *Keeper) poolOf(name string) (string, bool) {
 	return k.ledger.PoolOf(w)
 }
 
-// Dispute is an Address, by its name, that proxies serve for different LoadBalancers.
+// ClaimConflict identifies an Address and the proxies that serve it for different LoadBalancers.
 type Dispute struct {
 	Address string
 	Proxies []string
 }
 
-// Undisputed forgets the disputes about addresses that are not among those claimed.
+// PruneConflicts clears the conflicts for addresses that are no longer claimed.
 func (k *Keeper) Undisputed(claimed map[ipam.What][]ipam.Claim) {
 	k.mu.Lock()
 	for name := range k.disputes {
@@ -149,14 +152,14 @@ func (k *Keeper) Undisputed(claimed map[ipam.What][]ipam.Claim) {
 	k.unlock()
 }
 
-// Disputed says whether there is a dispute.
+// HasConflicts reports whether any Address has conflicting claims.
 func (k *Keeper) Disputed() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return len(k.disputes) > 0
 }
 
-// Disputes returns those about addresses of an AddressPool, sorted.
+// Conflicts returns the claim conflicts in an AddressPool, sorted by Address name.
 func (k *Keeper) Disputes(pool string) []Dispute {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// An address isn't taken from its holder while a proxy may serve it for that, whatever keeps the proxy from saying so.
+// An address must not be reassigned while another proxy may still serve it for the current holder,
+// even if that proxy cannot confirm it.
 func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(*ack.Proxy)
@@ -18,15 +19,15 @@ func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 		disagree []string
 		ignore   bool
 	}{
-		"it says so":                        {change: func(*ack.Proxy) {}, disagree: []string{"a", "c"}},
-		"it restarts":                       {change: func(p *ack.Proxy) { p.Reported = false }, disagree: []string{"a", "c"}},
-		"it is silent":                      {change: func(p *ack.Proxy) { p.Live = false }, disagree: []string{"a", "c"}},
-		"it is silent, and that is ignored": {change: func(p *ack.Proxy) { p.Live = false }, ignore: true, adopts: true},
-		"it has yet to apply a note":        {change: func(p *ack.Proxy) { p.Through[ack.Addresses] = 0 }, disagree: []string{"a", "c"}},
-		"its reports are on the way":        {change: func(p *ack.Proxy) { p.Settled = false }, disagree: []string{"a", "c"}},
-		"it has never served here":          {change: func(p *ack.Proxy) { p.Boot, p.Reported = "", false }, adopts: true},
-		"it is fenced":                      {change: func(p *ack.Proxy) { p.Out = true }, adopts: true},
-		"it serves others":                  {change: func(p *ack.Proxy) { p.Pool, p.Live = "core", false }, adopts: true},
+		"peer is up to date":                  {change: func(*ack.Proxy) {}, disagree: []string{"a", "c"}},
+		"peer is restarting":                  {change: func(p *ack.Proxy) { p.Reported = false }, disagree: []string{"a", "c"}},
+		"peer is unreachable":                 {change: func(p *ack.Proxy) { p.Live = false }, disagree: []string{"a", "c"}},
+		"pool ignores unreachable peer":       {change: func(p *ack.Proxy) { p.Live = false }, ignore: true, adopts: true},
+		"peer is lagging":                     {change: func(p *ack.Proxy) { p.Through[ack.Addresses] = 0 }, disagree: []string{"a", "c"}},
+		"peer's reports are not yet observed": {change: func(p *ack.Proxy) { p.Settled = false }, disagree: []string{"a", "c"}},
+		"peer has never served":               {change: func(p *ack.Proxy) { p.Boot, p.Reported = "", false }, adopts: true},
+		"peer is fenced":                      {change: func(p *ack.Proxy) { p.Out = true }, adopts: true},
+		"peer is in another pool":             {change: func(p *ack.Proxy) { p.Pool, p.Live = "core", false }, adopts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.0/32")
@@ -50,26 +51,26 @@ func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 			e := mustGet(k, "192.0.2.0")
 			_, adopted := e.Holder(needsOf(2).Ref)
 			if adopted != c.adopts || !slices.Equal(d.Disagree, c.disagree) || len(d.Stale) > 0 || k.Disputed() == c.adopts {
-				t.Errorf("adopted %v, disagree %v, stale %v", adopted, d.Disagree, d.Stale)
+				t.Errorf("unexpected result: adopted %v, conflicting %v, stale %v", adopted, d.Disagree, d.Stale)
 			}
 		})
 	}
 }
 
-// Proxies that are new to a hub are no majority against one that comes from the hub before it, whatever epoch they adopted
-// since: only those are who saw it change.
+// Only proxies that resynchronized after the hub changed can overrule a claim. Proxies that joined
+// later cannot, regardless of their epoch.
 func TestNewcomersOverruleNobody(t *testing.T) {
 	for _, c := range []struct {
 		why           string
-		claims, there int64 // epochs
-		saw           int   // how many of the others saw the hub change
+		claims, there int64 // epochs of the claimant and of its peers
+		saw           int   // number of peers that resynchronized
 		stale         bool
 	}{
 		{v1alpha1.ReasonHubReplaced, 0, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 1, 0, false},
-		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // one against one
-		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},  // a stray of another hub
+		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // One peer does not outnumber one claimant.
+		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},  // Two peers overrule a claimant from another hub.
 		{v1alpha1.ReasonHubRestored, 0, 0, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 1, false},
@@ -92,7 +93,7 @@ func TestNewcomersOverruleNobody(t *testing.T) {
 		claims := []ipam.Claim{{Proxy: "old", ProxyPool: "edge", What: ipam.What{Address: address}, Holder: ipam.Holder{Ref: needsOf(2).Ref, Ports: needsOf(2).Ports}}}
 		d, err := k.Adopt(t.Context(), ipam.What{Address: address}, claims, proxies)
 		if err != nil || slices.Equal(d.Stale, []string{"old"}) != c.stale || (len(d.Disagree) == 4) == c.stale {
-			t.Errorf("%+v: stale %v, disagree %v, %v", c, d.Stale, d.Disagree, err)
+			t.Errorf("%+v: got stale %v, conflicting %v, error %v", c, d.Stale, d.Disagree, err)
 		}
 	}
 }

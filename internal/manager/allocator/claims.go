@@ -6,8 +6,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// Claims are what a proxy says that it serves against the ledger. What can't be read is left out: the proxy goes on
-// saying it, and stays frozen.
+// Claims returns the address claims in all of a proxy's reports. Malformed claims are skipped, so
+// they are never adopted and the proxy stays frozen.
 func Claims(p *ack.Proxy) []ipam.Claim {
 	var out []ipam.Claim
 	for namespace, r := range p.Reports {
@@ -16,7 +16,7 @@ func Claims(p *ack.Proxy) []ipam.Claim {
 	return out
 }
 
-// claimsIn are those of one of its reports.
+// claimsIn returns the address claims in one ProxyReport.
 func claimsIn(p *ack.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
 	var out []ipam.Claim
 	add := func(namespace string, s v1alpha1.ServedAddress) {

@@ -1,13 +1,10 @@
-// Package allocator turns decisions of ipam into Addresses, and Addresses back
-// into the ledger that ipam decides by.
+// Package allocator persists the decisions of package ipam as Address objects and keeps ipam's
+// in-memory index in sync with them.
 //
-//	LoadBalancer needs ─▶ Grant ─▶ ipam.Decide ─▶ reserved in memory ─▶ one Create or Update ─▶ held
-//	                        │ Wait                                        │ somebody else was first
-//	                        ▼                                             ▼
-//	                     waiters ◀── an address freed, pools changed   read it, decide again
+// The Address objects are the source of truth. [Allocator.Allocate] first reserves an address in
+// memory, so that concurrent calls choose different addresses, and then creates or updates the
+// object. If the write conflicts, it drops the reservation, reads the object and decides again.
 //
-// The Address objects are the record. What is reserved in memory and not yet
-// written keeps concurrent grants apart, and is dropped for what the API server
-// says as soon as the two differ. Waiters are served oldest first, in memory
-// and under one lock, so that a newcomer never overtakes them.
+// Requests that cannot be satisfied wait in memory until an address is freed or the pools change.
+// They are retried oldest first under one lock, so a new request never overtakes them.
 package allocator

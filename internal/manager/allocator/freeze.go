@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// Frozen says why an AddressPool grants nothing new and frees nothing now; false: it does.
+// Frozen reports whether allocation and release are suspended in an AddressPool, and why.
 func (k *Keeper) Frozen(pool string) (diag.Problem, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -19,7 +19,7 @@ func (k *Keeper) Frozen(pool string) (diag.Problem, bool) {
 	return f, ok
 }
 
-// FrozenBy returns the proxies that freeze an AddressPool.
+// FrozenBy returns the frozen proxies that suspend allocation in an AddressPool.
 func (k *Keeper) FrozenBy(pool string) []*ack.Proxy {
 	if k.Trouble == nil {
 		return nil
@@ -29,14 +29,14 @@ func (k *Keeper) FrozenBy(pool string) []*ack.Proxy {
 	return k.concerned(k.Trouble().Frozen)[pool]
 }
 
-// PoolsServedBy names the AddressPools of which a pool of proxies serves addresses, as the ledger says.
+// PoolsServedBy returns the AddressPools that have Addresses served by the proxy pool.
 func (k *Keeper) PoolsServedBy(proxyPool string) []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.ledger.PoolsServedBy(proxyPool)
 }
 
-// freeze tells the ledger what is frozen now; k.mu is held.
+// updateFrozen passes the current set of frozen pools to the index. The caller must hold k.mu.
 func (k *Keeper) freeze() {
 	f := k.frozen()
 	k.unsettled = k.unsettled || len(f) > 0
@@ -67,8 +67,8 @@ func (k *Keeper) frozen() map[string]diag.Problem {
 	return out
 }
 
-// concerned returns the proxies by the pools that they freeze: those that serve addresses of it by a class, by the
-// ledger, or by what they say.
+// proxiesByPool groups proxies by the AddressPools that they may serve, according to the classes,
+// the Address objects and the proxies' own claims.
 func (k *Keeper) concerned(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 	out := map[string][]*ack.Proxy{}
 	for _, p := range proxies {
@@ -83,9 +83,10 @@ func (k *Keeper) concerned(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 	return out
 }
 
-// claimed remembers, by the names of proxies, in which AddressPools lie the addresses that they claim. Each grant asks for
-// that while a pool is frozen, and reading all their reports for it would cost as much as they hold. Views and reports are
-// never changed, so each is read once. What it says is void once the pools' ranges are others.
+// claimCache caches, by proxy name, the AddressPools that contain the proxy's claimed addresses.
+// Without it, every allocation during a freeze would parse all reports. Proxy snapshots and reports
+// are immutable, so they are compared by pointer. The cache must be cleared when pool ranges
+// change.
 type claimed map[string]*claimant
 
 type claimant struct {
@@ -94,7 +95,7 @@ type claimant struct {
 	pools   []string
 }
 
-// pools are those of a proxy's claims, sorted; poolOf names that of what is held.
+// pools returns the sorted names of the AddressPools that contain p's claims.
 func (c claimed) pools(p *ack.Proxy, poolOf func(ipam.What) (string, bool)) []string {
 	old := c[p.Name]
 	if old != nil && old.view == p {
@@ -125,7 +126,7 @@ func (c claimed) pools(p *ack.Proxy, poolOf func(ipam.What) (string, bool)) []st
 	return next.pools
 }
 
-// keep forgets those who are in no trouble.
+// prune evicts the proxies that no longer freeze any pool.
 func (c claimed) keep(t *ack.Trouble) {
 	maps.DeleteFunc(c, func(name string, _ *claimant) bool {
 		is := func(p *ack.Proxy) bool { return p.Name == name }

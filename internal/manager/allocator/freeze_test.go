@@ -12,7 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// Whoever waits for a frozen pool is told once, however many proxies come and go meanwhile.
+// A waiting LoadBalancer is not reconciled when the set of frozen proxies changes, only when the
+// pool unfreezes.
 func TestWaitersAreNotToldWhichProxiesAreFrozen(t *testing.T) {
 	woken := 0
 	k := newKeeper(t, newStore(1, 0), func(ipam.Ref) { woken++ }, "192.0.2.0/32")
@@ -31,17 +32,18 @@ func TestWaitersAreNotToldWhichProxiesAreFrozen(t *testing.T) {
 	}
 	woken = 0
 	if frozen("p", "q"); woken != 0 {
-		t.Errorf("woken %d times by one more", woken)
+		t.Errorf("enqueued %d times after another proxy froze, want 0", woken)
 	}
 	if frozen("q"); woken != 0 {
-		t.Errorf("woken %d times by one less", woken)
+		t.Errorf("enqueued %d times after one of two proxies resynchronized, want 0", woken)
 	}
 	if frozen(); woken != 1 || len(k.HeldBy(needsOf(1).Ref)) != 1 {
-		t.Errorf("woken %d times when all have thawed", woken)
+		t.Errorf("enqueued %d times after all proxies resynchronized, want 1 and an allocation", woken)
 	}
 }
 
-// In an empty hub a wish may be for what is served for somebody else: no proxy has said so yet.
+// Until a proxy has reported to an empty hub, a requested address may still be serving another
+// LoadBalancer.
 func TestAPoolThatIsRestoredGrantsNoWishBeforeAProxyHasSpoken(t *testing.T) {
 	woken := 0
 	k := newKeeper(t, newStore(1, 0), func(ipam.Ref) { woken++ }, "192.0.2.0/31")
@@ -57,26 +59,27 @@ func TestAPoolThatIsRestoredGrantsNoWishBeforeAProxyHasSpoken(t *testing.T) {
 		return n
 	}
 	if g, err := k.Grant(t.Context(), wish(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
-		t.Fatalf("nothing is restored: %+v, %v", g, err)
+		t.Fatalf("before the restore: got %+v, %v; want one address", g, err)
 	}
 	pool(true)
 	if g, err := k.Grant(t.Context(), wish(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
-		t.Errorf("what the ledger has stays: %+v, %v", g, err)
+		t.Errorf("existing allocation: got %+v, %v; want one address", g, err)
 	}
 	if g, err := k.Grant(t.Context(), wish(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 0 || g.Reason != clusterv1.ReasonPending || g.Message != ack.MuteWait {
-		t.Fatalf("no proxy has spoken: %+v, %v", g, err)
+		t.Fatalf("before any proxy reported: got %+v, %v; want Pending", g, err)
 	}
 	woken = 0
 	trouble = ack.Trouble{}
 	if k.RetryUnsettled(); woken != 1 {
-		t.Errorf("woken %d times when one has", woken)
+		t.Errorf("enqueued %d times after a proxy reported, want 1", woken)
 	}
 	if g, err := k.Grant(t.Context(), wish(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 1 {
-		t.Errorf("one has spoken: %+v, %v", g, err)
+		t.Errorf("after a proxy reported: got %+v, %v; want one address", g, err)
 	}
 }
 
-// frozenKeeper is one before which proxies are frozen that claim the addresses from 198.51.100.0 on, one each in a namespace.
+// newFrozenAllocator returns an Allocator with a frozen proxy that claims the given number of
+// addresses in 198.51.0.0/16, each in its own namespace.
 func frozenKeeper(t *testing.T, claims int) (*Keeper, *ack.Trouble) {
 	k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.0/32")
 	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "claimed": "198.51.0.0/16"})
@@ -115,12 +118,12 @@ func TestAGrantDoesNotCostAsMuchAsFrozenProxiesClaim(t *testing.T) {
 		k, _ := frozenKeeper(t, claims)
 		return testing.AllocsPerRun(10, func() {
 			if _, frozen := k.Frozen("claimed"); !frozen {
-				t.Fatal("it isn't frozen")
+				t.Fatal("the pool is not frozen")
 			}
 		})
 	}
 	if few, many := cost(1), cost(2000); many > few {
-		t.Errorf("%v allocations with 2000 claims, %v with one", many, few)
+		t.Errorf("got %v heap allocations with 2000 claims, want at most the %v with one claim", many, few)
 	}
 }
 
@@ -152,20 +155,21 @@ func TestWhatFrozenProxiesClaimIsKeptUpWith(t *testing.T) {
 	trouble.Frozen, trouble.Unseen = nil, []*ack.Proxy{&next}
 	is("other", "public")
 	if trouble.Unseen = nil; len(k.claimed) != 1 {
-		t.Errorf("%d proxies are remembered", len(k.claimed))
+		t.Errorf("got %d cached proxies, want 1", len(k.claimed))
 	}
 	is()
 	if len(k.claimed) != 0 {
-		t.Errorf("%d proxies are remembered that are in no trouble", len(k.claimed))
+		t.Errorf("got %d cached proxies, want 0", len(k.claimed))
 	}
 }
 
-// What a proxy serves for namespaces that the hub hasn't is claimed for these, by the word of the report that every hub takes.
+// Claims for namespaces that do not exist in the hub are accepted only from the report in the
+// system namespace.
 func TestClaimsOfNamespacesThatAreMissing(t *testing.T) {
 	r := &v1alpha1.ProxyReport{ServesMissing: []v1alpha1.MissingServedAddress{{Namespace: "lab", ServedAddress: claimsOf("192.0.2.0").Serves[0]}}}
 	p := &ack.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}
 	if c := Claims(p); len(c) > 0 {
-		t.Errorf("in a tenant's namespace nothing is claimed for others: %+v", c)
+		t.Errorf("got claims %+v from a tenant namespace's report, want none", c)
 	}
 	p.Reports = map[string]*v1alpha1.ProxyReport{v1alpha1.SystemNamespace: r}
 	c := Claims(p)
@@ -178,6 +182,6 @@ func TestClaimsOfNamespacesThatAreMissing(t *testing.T) {
 	}
 	e := mustGet(k, "192.0.2.0")
 	if _, held := e.Holder(c[0].Holder.Ref); !held {
-		t.Error("it isn't adopted")
+		t.Error("the address was not adopted")
 	}
 }

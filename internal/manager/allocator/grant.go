@@ -14,21 +14,22 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Grant is what a LoadBalancer has of the ledger.
+// Result is the outcome of [Allocator.Allocate].
 type Grant struct {
-	// Held are the entries that are granted and written, the primary family's first.
+	// Entries lists the persisted allocations, starting with the primary family.
 	Held []ipam.Entry
-	// Version of the newest of them.
+	// Version is the highest resource version among their Address objects.
 	Version ack.Version
-	// Short says that a family is missing that it can't do without.
+	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	Short bool
-	// Fresh says that this call wrote one.
+	// Written is true if this call created or updated one of the Entries.
 	Fresh bool
-	// Reason and Message say what it waits for or, with Held, which wish is not fulfilled.
+	// Reason and Message explain why the request is pending or only partly satisfied.
 	Reason, Message string
 }
 
-// Addresses are those of the entries, each once: the unspecified one of a family is that of hosts.
+// Addresses returns the distinct allocated addresses. 0.0.0.0 and :: stand for the proxy host
+// addresses.
 func (g *Grant) Addresses() []string {
 	out := make([]string, 0, len(g.Held))
 	for _, e := range g.Held {
@@ -39,19 +40,19 @@ func (g *Grant) Addresses() []string {
 	return out
 }
 
-// attempts bounds how often one call decides anew because somebody else was first.
+// maxAttempts limits how often one call retries after a conflicting write.
 const attempts = 64
 
-// errBusy asks for another try.
-var errBusy = errors.New("the ledger changed under every attempt")
+// errTooManyConflicts is returned after maxAttempts. The caller should retry later.
+var errBusy = errors.New("too many conflicting updates to Address objects")
 
-// Grant gives a LoadBalancer what it needs, or notes it as a waiter. What is
-// returned as Held is written. With an error, nothing is known: try again.
+// Allocate allocates and persists addresses for a LoadBalancer, or queues the request if it cannot
+// be satisfied yet. After an error, the outcome is unknown and the caller must retry.
 func (k *Keeper) Grant(ctx context.Context, n ipam.Needs) (Grant, error) {
 	fresh := false
 	for range attempts {
 		k.mu.Lock()
-		k.serve() // who waits comes first
+		k.serve() // Queued requests take priority.
 		k.freeze()
 		d := k.decide(n)
 		delete(k.lacking, n.Ref)
@@ -75,7 +76,7 @@ func (k *Keeper) Grant(ctx context.Context, n ipam.Needs) (Grant, error) {
 				written = false
 			}
 			if _, ok := k.unwritten[s.Entry.Name]; ok && !slices.Contains(open, s.Entry.Name) {
-				open = append(open, s.Entry.Name) // another LoadBalancer on the same address is about to write it
+				open = append(open, s.Entry.Name) // Another holder of this address has a pending write.
 			}
 		}
 		k.unlock()
@@ -88,7 +89,7 @@ func (k *Keeper) Grant(ctx context.Context, n ipam.Needs) (Grant, error) {
 			fresh = fresh || wrote && slices.ContainsFunc(d.Steps, func(s ipam.Step) bool { return s.Entry.Name == name })
 		}
 		if len(open) > 0 {
-			continue // look again: somebody else may have been first
+			continue // Decide again in case a write conflicted.
 		}
 		for _, e := range d.Surplus {
 			if err := k.GiveUp(ctx, e.Name, n.Ref); err != nil {
@@ -100,14 +101,14 @@ func (k *Keeper) Grant(ctx context.Context, n ipam.Needs) (Grant, error) {
 			return g, nil
 		}
 	}
-	return Grant{}, fmt.Errorf("granting an address to %s: %w", n.Ref, errBusy)
+	return Grant{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errBusy)
 }
 
-// decide is ipam's decision. On an address that may be shared across namespaces whoever wants
-// more ports waits until every proxy has applied what others gave up there.
+// decide calls ipam to choose addresses. On an address that namespaces may share, new ports must
+// wait until all proxies have applied the latest version of the Address.
 func (k *Keeper) decide(n ipam.Needs) ipam.Decision {
 	return k.ledger.Decide(n, func(e ipam.Entry) bool {
-		_, open := k.unwritten[e.Name] // what is given up in memory only nobody can have applied
+		_, open := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
 		if r := k.objects[e.Name]; r != nil && !open && k.Settled(e.ProxyPool, r.version) {
 			return true
 		}
@@ -116,7 +117,7 @@ func (k *Keeper) decide(n ipam.Needs) ipam.Decision {
 	})
 }
 
-// Release gives up what a LoadBalancer holds. When it returns nil, that is written.
+// Release releases all addresses of a LoadBalancer. If it returns nil, the release is persisted.
 func (k *Keeper) Release(ctx context.Context, ref ipam.Ref) error {
 	k.mu.Lock()
 	delete(k.waiters, ref)
@@ -136,8 +137,9 @@ func (k *Keeper) Release(ctx context.Context, ref ipam.Ref) error {
 	return nil
 }
 
-// Move makes the Addresses that a LoadBalancer holds alone Moved: it takes them along to another hub, and nobody gets them
-// here before a person deletes them. It names them. When it returns nil, that is written.
+// Move sets the unshared Addresses of a LoadBalancer to phase Moved and returns their names. They
+// are now used by another hub and stay reserved in this one until an administrator deletes them. If
+// the error is nil, the change is persisted.
 func (k *Keeper) Move(ctx context.Context, ref ipam.Ref) (moved []string, err error) {
 	for range attempts {
 		k.mu.Lock()
@@ -167,7 +169,8 @@ func (k *Keeper) Move(ctx context.Context, ref ipam.Ref) (moved []string, err er
 	return nil, fmt.Errorf("moving the addresses of %s: %w", ref, errBusy)
 }
 
-// GiveUp takes a LoadBalancer off an Address: Releasing if nobody else holds it.
+// RemoveHolder removes a LoadBalancer from a shared Address. If it is the only holder, the Address
+// enters phase Releasing instead.
 func (k *Keeper) GiveUp(ctx context.Context, name string, ref ipam.Ref) error {
 	for range attempts {
 		k.mu.Lock()
@@ -193,11 +196,11 @@ func (k *Keeper) GiveUp(ctx context.Context, name string, ref ipam.Ref) error {
 			return err
 		}
 	}
-	return fmt.Errorf("releasing %s of %s: %w", name, ref, errBusy)
+	return fmt.Errorf("releasing address %s of LoadBalancer %s: %w", name, ref, errBusy)
 }
 
-// write brings an Address to what the ledger says. Where the API server knows
-// better, the ledger takes that instead. It returns whether it wrote.
+// write persists pending changes to an Address and reports whether it did. On a conflict, it
+// discards them and reloads the object from the API server.
 func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 	lock := k.stripe(name)
 	lock.Lock()
@@ -231,7 +234,7 @@ func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 		}
 		err = k.Client.Create(ctx, written)
 	default:
-		// It was never seen to be written: ask.
+		// An earlier create may have succeeded without a response, so check the API server.
 		return false, k.refresh(ctx, name)
 	}
 	switch {
@@ -240,14 +243,14 @@ func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 		k.mu.Lock()
 		k.observe(written)
 		if r := k.objects[name]; r != nil && r.object.ResourceVersion == written.ResourceVersion {
-			k.adopt(r.object) // a write that changed nothing has no version of its own
+			k.adopt(r.object) // observe skips no-op updates, which keep their resource version.
 		}
 		k.unlock()
 		return true, nil
 	case apierrors.IsAlreadyExists(err), apierrors.IsConflict(err), apierrors.IsNotFound(err):
 		return false, k.refresh(ctx, name)
 	case apierrors.IsInvalid(err):
-		// It can't be written as it is, now or later.
+		// Retrying an invalid object cannot succeed, so drop the reservation.
 		if refreshed := k.refresh(ctx, name); refreshed != nil {
 			return false, refreshed
 		}
@@ -256,8 +259,9 @@ func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 	return false, fmt.Errorf("writing address %s: %w", name, err)
 }
 
-// Confirmed names the Addresses of a LoadBalancer that is gone without having been released: whoever looks after them decides. What
-// may not be written, of a grant or of what proxies were seen to serve, counts as the API server says.
+// PersistedAddresses returns the names of the Addresses held by a LoadBalancer that disappeared
+// without releasing them. It first reloads entries with pending writes from the API server, because
+// those writes may have failed.
 func (k *Keeper) Confirmed(ctx context.Context, ref ipam.Ref) ([]string, error) {
 	for _, e := range k.HeldBy(ref) {
 		if err := k.confirm(ctx, e.Name, ref); err != nil {
@@ -271,8 +275,8 @@ func (k *Keeper) Confirmed(ctx context.Context, ref ipam.Ref) ([]string, error) 
 	return out, nil
 }
 
-// confirm asks the API server about an entry of a LoadBalancer that may not be written, unless somebody writes it meanwhile. It may have
-// been freed since, and be promised to another, who is about to write it.
+// confirm reloads an Address if it still has a pending write and ref still holds it. The second
+// check protects another LoadBalancer's reservation if the address was freed in the meantime.
 func (k *Keeper) confirm(ctx context.Context, name string, ref ipam.Ref) error {
 	lock := k.stripe(name)
 	lock.Lock()
@@ -287,7 +291,7 @@ func (k *Keeper) confirm(ctx context.Context, name string, ref ipam.Ref) error {
 	return k.refresh(ctx, name)
 }
 
-// refresh takes the API server's word on an Address.
+// refresh replaces the in-memory state of an Address with the API server's.
 func (k *Keeper) refresh(ctx context.Context, name string) error {
 	a, err := k.get(ctx, name)
 	if client.IgnoreNotFound(err) != nil {
@@ -297,17 +301,18 @@ func (k *Keeper) refresh(ctx context.Context, name string) error {
 	if err != nil {
 		k.lose(name)
 	} else {
-		delete(k.buried, a.UID) // it lives
+		delete(k.buried, a.UID) // The object still exists.
 		k.observe(a)
 		if r := k.objects[name]; r != nil {
-			k.adopt(r.object) // what was reserved beside it is void
+			k.adopt(r.object) // Discard any pending reservation.
 		}
 	}
 	k.unlock()
 	return nil
 }
 
-// Free deletes an Address that everybody has let go of.
+// Free deletes an Address so that it can be allocated again. The caller must ensure that no proxy
+// still serves it.
 func (k *Keeper) Free(ctx context.Context, a *v1alpha1.Address) error {
 	lock := k.stripe(a.Name)
 	lock.Lock()

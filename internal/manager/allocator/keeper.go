@@ -23,56 +23,59 @@ type Writer interface {
 	Delete(ctx context.Context, obj client.Object, opts ...client.DeleteOption) error
 }
 
-// Reader reads an Address from the API server itself: no cache.
+// Reader reads Addresses directly from the API server, bypassing the cache.
 type Reader interface {
 	Get(ctx context.Context, key client.ObjectKey, obj client.Object, opts ...client.GetOption) error
 }
 
-// Options of a Keeper.
+// Options configures an Allocator.
 type Options struct {
 	Logger *slog.Logger
 	Client Writer
 	Reader Reader
-	// Settled says whether every proxy of the pool that may serve has applied the Addresses up to a version.
+	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
+	// up to the given resource version.
 	Settled func(proxyPool string, addresses ack.Version) bool
-	// Trouble says which proxies may serve what the ledger doesn't say; nil: none ever does.
+	// OutOfSync returns the proxies that may be serving addresses that the Address objects do not
+	// record. If it is nil, pools are never frozen.
 	Trouble func() *ack.Trouble
-	// PoolsOf names the AddressPools whose addresses a pool of proxies serves by its classes.
+	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
-	// Wake is told of LoadBalancers whose grant changed, or could.
+	// Enqueue is called for each LoadBalancer whose allocation has changed or may now change.
 	Wake func(ipam.Ref)
-	// Changed is told of pools and namespaces whose sums changed.
+	// UsageChanged is called with the pools and namespaces whose counts have changed.
 	Changed func(pools, namespaces []string)
 }
 
-// Keeper keeps the ledger. It is safe for concurrent use.
+// Allocator allocates addresses and persists them as Address objects. It is safe for concurrent
+// use.
 type Keeper struct {
 	Options
 
 	mu        sync.Mutex
 	ledger    *ipam.Ledger
 	objects   map[string]*record
-	passing   map[string]*record      // of objects, those that are being released or kept for a missing holder: few
-	buried    map[types.UID]struct{}  // deleted here; late news of them is old
-	unwritten map[string]owing        // entries that differ from their object
-	adopted   map[string][]ipam.Claim // entries that are to be written by the word of proxies
+	passing   map[string]*record      // the few objects that are releasing or orphaned
+	buried    map[types.UID]struct{}  // deleted objects whose late watch events must be ignored
+	unwritten map[string]owing        // entries with changes that are not yet persisted
+	adopted   map[string][]ipam.Claim // claims behind the adoptions that are not yet persisted
 	disputes  map[string]Dispute
 	claimed   claimed
 	waiters   map[ipam.Ref]waiter
-	lacking   map[ipam.Ref]waiter // hold an address, and not all that they want
-	dirty     bool                // waiters may have a chance
-	unsettled bool                // one of them waits for proxies to apply what others gave up
+	lacking   map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
+	dirty     bool                // whether the queued requests need to be retried
+	unsettled bool                // whether a queued request is waiting for proxies
 	woken     []ipam.Ref
-	changed   map[string]struct{} // pools
+	changed   map[string]struct{} // pools to pass to UsageChanged
 	changedNS map[string]struct{}
 
-	stripes [64]sync.Mutex // one writer an Address
+	stripes [64]sync.Mutex // serialize the writes to each Address
 }
 
-// owing are the LoadBalancers whose changes of an entry are not written yet.
+// refSet is a set of LoadBalancers.
 type owing map[ipam.Ref]struct{}
 
-// owe notes that an entry must be written for a LoadBalancer.
+// markUnwritten records that an entry has a pending write on behalf of a LoadBalancer.
 func (k *Keeper) owe(name string, r ipam.Ref) {
 	if k.unwritten[name] == nil {
 		k.unwritten[name] = owing{}
@@ -80,7 +83,8 @@ func (k *Keeper) owe(name string, r ipam.Ref) {
 	k.unwritten[name][r] = struct{}{}
 }
 
-// owed names the entries that must be written for a LoadBalancer: attempts that failed.
+// unwrittenFor returns the names of the entries that have a pending or failed write for a
+// LoadBalancer.
 func (k *Keeper) owed(r ipam.Ref) []string {
 	var out []string
 	for name, refs := range k.unwritten {
@@ -91,7 +95,7 @@ func (k *Keeper) owed(r ipam.Ref) []string {
 	return out
 }
 
-// record is an Address as last seen.
+// record is the last observed state of an Address.
 type record struct {
 	object  *v1alpha1.Address
 	version ack.Version
@@ -102,7 +106,7 @@ type waiter struct {
 	reason, message string
 }
 
-// New returns a keeper of an empty ledger.
+// New returns an Allocator without pools or addresses.
 func New(o Options) *Keeper {
 	return &Keeper{
 		Options: o, ledger: ipam.New(), objects: map[string]*record{}, passing: map[string]*record{}, buried: map[types.UID]struct{}{}, unwritten: map[string]owing{},
@@ -111,7 +115,7 @@ func New(o Options) *Keeper {
 	}
 }
 
-// unlock serves the waiters if they may have a chance, and tells what happened once the lock is off.
+// unlockAndNotify retries queued requests if needed, releases k.mu, and then runs the callbacks.
 func (k *Keeper) unlock() {
 	k.serve()
 	woken, pools, namespaces := k.woken, keys(k.changed), keys(k.changedNS)
@@ -135,7 +139,7 @@ func keys(m map[string]struct{}) []string {
 	return out
 }
 
-// put sets an entry of the ledger and notes whose sums that changes.
+// put stores an entry in the index and marks the affected pools and namespaces as changed.
 func (k *Keeper) put(e ipam.Entry) {
 	old, had := k.ledger.Get(e.Name)
 	if had {
@@ -143,11 +147,11 @@ func (k *Keeper) put(e ipam.Entry) {
 	}
 	k.note(e)
 	k.ledger.Set(e)
-	// What e no longer holds of old may be what a waiter wants.
+	// Updating an entry may free a port that a queued request needs.
 	k.dirty = k.dirty || had
 }
 
-// drop removes an entry of the ledger.
+// drop removes an entry and its pending writes.
 func (k *Keeper) drop(name string) {
 	if e, ok := k.ledger.Get(name); ok {
 		k.note(e)
@@ -165,7 +169,8 @@ func (k *Keeper) note(e ipam.Entry) {
 	}
 }
 
-// serve gives the waiters what they can have, oldest first.
+// retryWaiters reserves addresses for queued requests, oldest first, and marks the LoadBalancers
+// whose outcome changed for reconciliation. The caller must hold k.mu.
 func (k *Keeper) serve() {
 	if !k.dirty || len(k.waiters)+len(k.lacking) == 0 {
 		k.dirty = false
@@ -198,7 +203,7 @@ func (k *Keeper) serve() {
 	}
 }
 
-// reserve notes a decision that must be written.
+// reserve applies a decision in memory and marks the changed entries as unwritten.
 func (k *Keeper) reserve(d ipam.Decision, r ipam.Ref) {
 	for _, s := range d.Steps {
 		if s.Action != ipam.Keep {
@@ -220,7 +225,8 @@ func (k *Keeper) SetPools(pools []ipam.Pool) {
 	k.unlock()
 }
 
-// SetHosts replaces the own addresses of the proxies' hosts, by pool of proxies: of those that can serve, and of those that are fenced or left.
+// SetHosts replaces the proxy host addresses, keyed by proxy pool. inactiveHosts holds the
+// addresses of fenced and decommissioned proxies.
 func (k *Keeper) SetHosts(hosts, away map[string][]netip.Addr) {
 	k.mu.Lock()
 	k.ledger.SetHosts(hosts, away)
@@ -231,21 +237,23 @@ func (k *Keeper) SetHosts(hosts, away map[string][]netip.Addr) {
 	k.unlock()
 }
 
-// OnHosts names the LoadBalancers that hold ports of the hosts of a pool of proxies.
+// HostPortHolders returns the LoadBalancers that hold host ports in a proxy pool.
 func (k *Keeper) OnHosts(proxyPool string) []ipam.Ref {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.ledger.OnHosts(proxyPool)
 }
 
-// RetryUnsettled looks at the waiters again where one waits for proxies: they have come further, or say that the hub has changed.
+// ProxiesChanged retries the queued requests if any of them is waiting for proxies. Call it when a
+// proxy reports progress or a hub change.
 func (k *Keeper) RetryUnsettled() {
 	k.mu.Lock()
 	k.dirty = k.dirty || k.unsettled
 	k.unlock()
 }
 
-// Wait puts LoadBalancers without a grant into the queue before any is served, so that a new leader keeps the order.
+// AddWaiters queues the requests that have no address, all at once. A new leader calls it before
+// allocating, so that requests are still served oldest first.
 func (k *Keeper) Wait(needs []ipam.Needs) {
 	k.mu.Lock()
 	for _, n := range needs {
@@ -257,7 +265,7 @@ func (k *Keeper) Wait(needs []ipam.Needs) {
 	k.unlock()
 }
 
-// Leave takes a LoadBalancer out of the queue.
+// RemoveWaiter removes a LoadBalancer's queued request.
 func (k *Keeper) Leave(r ipam.Ref) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -265,7 +273,8 @@ func (k *Keeper) Leave(r ipam.Ref) {
 	delete(k.lacking, r)
 }
 
-// Waiting names the LoadBalancers of a namespace that wait; all with an empty namespace.
+// Waiting returns the LoadBalancers that are waiting for an address in a namespace, or in all
+// namespaces if it is empty.
 func (k *Keeper) Waiting(namespace string) []ipam.Ref {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -278,7 +287,7 @@ func (k *Keeper) Waiting(namespace string) []ipam.Ref {
 	return out
 }
 
-// WaitingByReason counts the waiters.
+// WaitingByReason counts the waiting LoadBalancers by condition reason.
 func (k *Keeper) WaitingByReason() map[string]int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -289,27 +298,28 @@ func (k *Keeper) WaitingByReason() map[string]int {
 	return out
 }
 
-// CountsOf counts a pool.
+// CountsOf returns the allocation counts of a pool.
 func (k *Keeper) CountsOf(pool string) ipam.Counts {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.ledger.CountsOf(pool)
 }
 
-// UsageOf counts what a namespace holds.
+// UsageOf returns the allocation counts of a namespace.
 func (k *Keeper) UsageOf(namespace string) ipam.Usage {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.ledger.UsageOf(namespace)
 }
 
-// Address is an Address as last seen; nobody changes Object.
+// Address is an observed Address object and its parsed resource version. Object must not be
+// modified.
 type Address struct {
 	Object  *v1alpha1.Address
 	Version ack.Version
 }
 
-// Get returns the Address of that name as last seen.
+// Get returns the last observed state of the named Address.
 func (k *Keeper) Get(name string) (Address, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -330,7 +340,7 @@ func (k *Keeper) Names() []string {
 	return out
 }
 
-// Releasing returns the Addresses of a pool of proxies that are being released.
+// Releasing returns the Addresses of a proxy pool that are being released.
 func (k *Keeper) Releasing(proxyPool string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
 		return a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == proxyPool
@@ -344,8 +354,8 @@ func (k *Keeper) ReleasingInPool(pool string) []Address {
 	})
 }
 
-// filter returns those of the Addresses that are being released, or kept for a missing holder. That they are asked for whenever
-// a proxy says how far it has come must not cost more where more is granted.
+// filter returns the releasing or orphaned Addresses that match keep. It runs on every proxy status
+// update, so its cost must not grow with the number of allocated Addresses.
 func (k *Keeper) filter(keep func(*v1alpha1.Address) bool) []Address {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -358,7 +368,8 @@ func (k *Keeper) filter(keep func(*v1alpha1.Address) bool) []Address {
 	return out
 }
 
-// HeldBy returns the entries that name a LoadBalancer, in whatever phase, written or reserved.
+// HeldBy returns the entries of a LoadBalancer in any phase, including reservations that are not
+// yet persisted.
 func (k *Keeper) HeldBy(r ipam.Ref) []ipam.Entry {
 	k.mu.Lock()
 	defer k.mu.Unlock()

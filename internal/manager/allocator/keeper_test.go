@@ -48,7 +48,7 @@ func needsOf(i int) ipam.Needs {
 	}
 }
 
-// TestManyAtOnce: concurrent grants collide neither with each other nor with another manager's, and cost one write each.
+// Concurrent allocations by two managers get distinct addresses and need one successful write each.
 func TestManyAtOnce(t *testing.T) {
 	s := newStore(1, 0)
 	one, two := newKeeper(t, s, ignore, "192.0.2.0/24"), newKeeper(t, s, ignore, "192.0.2.0/24")
@@ -64,12 +64,12 @@ func TestManyAtOnce(t *testing.T) {
 	}
 	all.Wait()
 	if len(s.objects) != 100 || s.version != 100 {
-		t.Errorf("%d addresses by %d writes", len(s.objects), s.version)
+		t.Errorf("unexpected totals: %d addresses, %d writes", len(s.objects), s.version)
 	}
 }
 
-// TestFaults: whatever fails, is lost, or is done by a second manager at the same time: once all has
-// come to rest, memory says what the API server says, each LoadBalancer has one address, and none is lost.
+// Two managers run concurrently while requests fail and responses are lost. Afterward, memory must
+// match the API server, each LoadBalancer must have one address, and no address may leak.
 func TestFaults(t *testing.T) {
 	for seed := range uint64(50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { faults(t, seed) })
@@ -90,17 +90,17 @@ func faults(t *testing.T, seed uint64) {
 				k, n := keepers[random.IntN(2)], needsOf(i)
 				switch random.IntN(5) {
 				case 0:
-					_ = k.Release(ctx, n.Ref) // may fail: tried again below
+					_ = k.Release(ctx, n.Ref) // Failures in this loop are expected and are retried below.
 				case 1:
 					n.Wanted = []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(random.IntN(16))})}
 					n.Ports[0].Number = int32(80 + i)
-					_, _ = k.Grant(ctx, n) // likewise
+					_, _ = k.Grant(ctx, n)
 				case 2:
 					for _, a := range k.Releasing("edge") {
-						_ = k.Free(ctx, a.Object) // likewise
+						_ = k.Free(ctx, a.Object)
 					}
 				default:
-					_, _ = k.Grant(ctx, n) // likewise
+					_, _ = k.Grant(ctx, n)
 				}
 			}
 		})
@@ -108,12 +108,12 @@ func faults(t *testing.T, seed uint64) {
 	all.Wait()
 	s.mu.Lock()
 	if s.denied == 0 {
-		t.Error("nothing failed")
+		t.Error("no faults were injected")
 	}
 	s.faults = 0
 	s.mu.Unlock()
 
-	// One manager goes on, as its controllers would: every LoadBalancer once more, and what is released is freed.
+	// One manager reconciles every LoadBalancer again and frees the released addresses.
 	k := keepers[0]
 	finish[0]()
 	finish[1]()
@@ -150,13 +150,13 @@ func faults(t *testing.T, seed uint64) {
 	holders := map[ipam.Ref]string{}
 	for name, a := range s.objects {
 		if r := k.objects[name]; r == nil || r.object.ResourceVersion != a.ResourceVersion {
-			t.Errorf("%s in memory is not the API server's", name)
+			t.Errorf("%s: the version in memory differs from the API server's", name)
 		}
 		if e, err := toEntry(a); err != nil || !e.Equal(mustGet(k, name)) {
-			t.Errorf("%s: the ledger says %+v, the API server %+v", name, mustGet(k, name), a.Spec)
+			t.Errorf("%s: got %+v in memory, want %+v", name, mustGet(k, name), a.Spec)
 		}
 		if a.Spec.Phase != v1alpha1.AddressGranted {
-			t.Errorf("%s is %s", name, a.Spec.Phase)
+			t.Errorf("%s has phase %s, want Allocated", name, a.Spec.Phase)
 		}
 		for _, h := range a.Spec.Holders {
 			r := ipam.Ref{Namespace: h.Namespace, Name: h.Name}
@@ -167,7 +167,7 @@ func faults(t *testing.T, seed uint64) {
 		}
 	}
 	if len(holders) != lbs/2 {
-		t.Errorf("%d hold an address, want %d", len(holders), lbs/2)
+		t.Errorf("got %d holders, want %d", len(holders), lbs/2)
 	}
 }
 
@@ -176,7 +176,7 @@ func mustGet(k *Keeper, name string) ipam.Entry {
 	return e
 }
 
-// TestOldestWaiterIsServedFirst, even though a newcomer asks in the moment that an address is freed.
+// A freed address goes to the oldest queued request, even if a new request arrives first.
 func TestOldestWaiterIsServedFirst(t *testing.T) {
 	s := newStore(1, 0)
 	var woken []ipam.Ref
@@ -190,7 +190,7 @@ func TestOldestWaiterIsServedFirst(t *testing.T) {
 		return g
 	}
 	if len(grant(9).Held) == 0 {
-		t.Fatal("the first gets nothing")
+		t.Fatal("the first request got no address")
 	}
 	for _, i := range []int{5, 3, 4} {
 		if g := grant(i); len(g.Held) > 0 || g.Reason != clusterv1.ReasonPoolExhausted {
@@ -201,7 +201,7 @@ func TestOldestWaiterIsServedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	if g := grant(3); len(g.Held) > 0 {
-		t.Fatal("granted while it is being released")
+		t.Fatal("the address was allocated while it was being released")
 	}
 	woken = nil
 	a, _ := k.Get("192.0.2.0")
@@ -209,21 +209,19 @@ func TestOldestWaiterIsServedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !slices.Contains(woken, needsOf(3).Ref) {
-		t.Errorf("woken %v, want the oldest among them", woken)
+		t.Errorf("enqueued %v, want the oldest waiter among them", woken)
 	}
 	if g := grant(1); len(g.Held) > 0 {
-		t.Error("a newcomer overtakes the waiters")
+		t.Error("a new request overtook the waiters")
 	}
 	if g := grant(3); len(g.Held) == 0 {
-		t.Errorf("the oldest: %+v", g)
+		t.Errorf("oldest waiter: got %+v, want an address", g)
 	}
 	if g := grant(4); len(g.Held) > 0 {
-		t.Error("two hold one address")
+		t.Error("the address was allocated twice")
 	}
 }
 
-// TestLateNewsOfTheDead: an update that arrives after we deleted an Address doesn't bring it back.
-// TestWhoHoldsAnAddressHearsOfWhatElseItWants: a port or an address that another gave up.
 func TestWhoHoldsAnAddressHearsOfWhatElseItWants(t *testing.T) {
 	s := newStore(1, 0)
 	woken := map[ipam.Ref]int{}
@@ -247,13 +245,13 @@ func TestWhoHoldsAnAddressHearsOfWhatElseItWants(t *testing.T) {
 	grant(second, clusterv1.ReasonPortInUse, 1)
 	grant(second, clusterv1.ReasonPortInUse, 1)
 	if woken[second.Ref] != 0 {
-		t.Errorf("woken %d times without news", woken[second.Ref])
+		t.Errorf("enqueued %d times without a change, want 0", woken[second.Ref])
 	}
 	if err := k.Release(t.Context(), first.Ref); err != nil {
 		t.Fatal(err)
 	}
 	if woken[second.Ref] != 1 {
-		t.Errorf("woken %d times by a port that was given up", woken[second.Ref])
+		t.Errorf("enqueued %d times after the port was released, want 1", woken[second.Ref])
 	}
 	grant(second, "", 2)
 }
@@ -274,18 +272,19 @@ func TestLateNewsOfTheDead(t *testing.T) {
 	}
 	k.Observe(late)
 	if _, ok := k.Get("192.0.2.0"); ok {
-		t.Error("it is back")
+		t.Error("a late update event restored the deleted Address")
 	}
 	if g, err := k.Grant(t.Context(), needsOf(2)); err != nil || len(g.Held) == 0 {
 		t.Errorf("%+v, %v", g, err)
 	}
-	k.Forget(late) // of the former life
+	k.Forget(late) // This delete event is for the previous object with the same name.
 	if _, ok := k.Get("192.0.2.0"); !ok {
-		t.Error("the present one is lost with the former")
+		t.Error("a late delete event removed the recreated Address")
 	}
 }
 
-// A LoadBalancer whose port of hosts was granted before a host was known has it once, of the family that the hosts turn out to have.
+// A host port that was allocated before any host was known moves to the hosts' IP family exactly
+// once.
 func TestPortsOfHostsMoveOnce(t *testing.T) {
 	s := newStore(1, 0)
 	k := newKeeper(t, s, ignore)
@@ -318,6 +317,6 @@ func TestPortsOfHostsMoveOnce(t *testing.T) {
 	}
 	grant("hosts-edge.ipv6.tcp.20001")
 	if s.version != 4 || len(s.objects) != 1 {
-		t.Errorf("%d addresses by %d writes", len(s.objects), s.version)
+		t.Errorf("unexpected totals: %d addresses, %d writes", len(s.objects), s.version)
 	}
 }

@@ -11,10 +11,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
-// annotationMissing on an Address names the holders that are missing, as namespace/name, separated by commas.
+// annotationMissing lists the holders of an Address whose LoadBalancers no longer exist, as
+// comma-separated namespace/name pairs.
 const annotationMissing = "fairlead.dev/missing"
 
-// Noted reads what an Address's annotations say of missing holders. A time that can't be read is none.
+// MissingHolders parses the missing holders and the retention deadline from an Address's
+// annotations. It ignores an invalid deadline.
 func Noted(a *v1alpha1.Address) ack.Missing {
 	var out ack.Missing
 	if s := a.Annotations[annotationMissing]; s != "" {
@@ -26,32 +28,34 @@ func Noted(a *v1alpha1.Address) ack.Missing {
 	return out
 }
 
-// IsHeld says whether an Address is kept for a holder that is missing.
+// IsOrphaned reports whether an Address is retained for a LoadBalancer that no longer exists.
 func IsHeld(a *v1alpha1.Address) bool {
 	return a.Spec.Phase == v1alpha1.AddressGranted && a.Annotations[annotationMissing] != ""
 }
 
-// Note writes what is to be known of an Address's missing holders; it returns whether it wrote. a must be what the Keeper has last seen.
+// SetMissingHolders stores m in the annotations of an Address and reports whether it updated the
+// object. a must be the version that the Allocator last observed.
 func (k *Keeper) Note(ctx context.Context, a *v1alpha1.Address, m ack.Missing) (bool, error) {
 	until := ""
 	switch {
 	case m.Until.IsZero():
 	case m.Until.Equal(Noted(a).Until):
-		until = a.Annotations[v1alpha1.AnnotationHeldUntil] // as somebody wrote it
+		until = a.Annotations[v1alpha1.AnnotationHeldUntil] // Preserve the formatting of a manually edited value.
 	default:
 		until = m.Until.UTC().Format(time.RFC3339)
 	}
 	return k.annotate(ctx, a, map[string]string{annotationMissing: strings.Join(m.Holders, ","), v1alpha1.AnnotationHeldUntil: until})
 }
 
-// unnote takes off what concerns the present holders only.
+// clearHolderAnnotations removes the annotations that apply only to the current holders.
 func unnote(a *v1alpha1.Address) {
 	delete(a.Annotations, annotationMissing)
 	delete(a.Annotations, v1alpha1.AnnotationHeldUntil)
 	delete(a.Annotations, annotationAdopted)
 }
 
-// annotate sets annotations of an Address; one that is to be empty goes.
+// annotate updates annotations of an Address and reports whether they changed. An empty value
+// removes the annotation.
 func (k *Keeper) annotate(ctx context.Context, a *v1alpha1.Address, want map[string]string) (bool, error) {
 	lock := k.stripe(a.Name)
 	lock.Lock()
@@ -85,17 +89,18 @@ func (k *Keeper) annotate(ctx context.Context, a *v1alpha1.Address, want map[str
 	return true, nil
 }
 
-// Held returns the Addresses of an AddressPool that are kept for holders that are missing.
+// OrphanedInPool returns the Addresses in a pool that are retained for missing LoadBalancers.
 func (k *Keeper) Held(pool string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool { return a.Spec.Pool == pool && IsHeld(a) })
 }
 
-// Unsettled returns the Addresses that are being released, or kept for a missing holder.
+// ReleasingOrOrphaned returns all Addresses that are being released or retained for missing
+// LoadBalancers.
 func (k *Keeper) Unsettled() []Address {
 	return k.filter(func(*v1alpha1.Address) bool { return true })
 }
 
-// HeldFor returns the Addresses that are kept for a missing holder in a namespace.
+// OrphanedInNamespace returns the orphaned Addresses that have a holder in the namespace.
 func (k *Keeper) HeldFor(namespace string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
 		if !IsHeld(a) {

@@ -12,21 +12,21 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Observe notes an Address as a watch delivers it.
+// Observe handles an add or update event for an Address.
 func (k *Keeper) Observe(a *v1alpha1.Address) {
 	k.mu.Lock()
 	k.observe(a)
 	k.unlock()
 }
 
-// observe takes the API server's word, unless a newer one is known.
+// observe records a unless it is outdated. The caller must hold k.mu.
 func (k *Keeper) observe(a *v1alpha1.Address) {
 	if _, ok := k.buried[a.UID]; ok {
 		return
 	}
 	version, err := ack.ParseVersion(a.ResourceVersion)
 	if err != nil {
-		k.Logger.Error("an address has a resource version that is no number", "address", a.Name, "err", err)
+		k.Logger.Error("ignoring Address with a non-numeric resource version", "address", a.Name, "err", err)
 		return
 	}
 	if old := k.objects[a.Name]; old != nil {
@@ -39,7 +39,8 @@ func (k *Keeper) observe(a *v1alpha1.Address) {
 	} else if IsHeld(a) {
 		k.changed[a.Spec.Pool] = struct{}{}
 	}
-	// An Address has no status: if it says what it said before, it said something else in between.
+	// Record the new version even if the content is the same. Addresses have no status, so the object
+	// must have changed and changed back.
 	k.objects[a.Name] = &record{a, version}
 	if a.Spec.Phase == v1alpha1.AddressReleasing || IsHeld(a) {
 		k.passing[a.Name] = k.objects[a.Name]
@@ -49,11 +50,11 @@ func (k *Keeper) observe(a *v1alpha1.Address) {
 	k.adopt(a)
 }
 
-// adopt makes the ledger's entry what the object says.
+// syncEntry overwrites the in-memory entry with the object and discards pending writes.
 func (k *Keeper) adopt(a *v1alpha1.Address) {
 	e, err := toEntry(a)
 	if err != nil {
-		k.Logger.Error("an address can't be read", "address", a.Name, "err", err)
+		k.Logger.Error("failed to parse Address", "address", a.Name, "err", err)
 		return
 	}
 	before, had := k.ledger.Get(a.Name)
@@ -61,11 +62,11 @@ func (k *Keeper) adopt(a *v1alpha1.Address) {
 	delete(k.adopted, a.Name)
 	if had && before.Equal(e) {
 		if before.Created.IsZero() {
-			k.ledger.Set(e) // its age counts, nothing else
+			k.ledger.Set(e) // Only the creation time is new.
 		}
 		return
 	}
-	// The ledger turned out otherwise than thought: whoever is concerned looks again.
+	// The object differs from the in-memory entry, so reconcile its old and new holders.
 	k.put(e)
 	k.dirty = true
 	for _, h := range slices.Concat(before.Holders, e.Holders) {
@@ -75,7 +76,7 @@ func (k *Keeper) adopt(a *v1alpha1.Address) {
 	}
 }
 
-// Forget notes that an Address is gone.
+// Forget handles a delete event for an Address.
 func (k *Keeper) Forget(a *v1alpha1.Address) {
 	k.mu.Lock()
 	delete(k.buried, a.UID)
@@ -85,7 +86,7 @@ func (k *Keeper) Forget(a *v1alpha1.Address) {
 	k.unlock()
 }
 
-// lose drops an Address that is gone, and wakes who held it.
+// removeObject forgets a deleted Address and marks its holders for reconciliation.
 func (k *Keeper) lose(name string) {
 	e, _ := k.ledger.Get(name)
 	delete(k.objects, name)
@@ -126,7 +127,7 @@ func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 	return e, nil
 }
 
-// toSpec writes an entry; since is when it became Releasing, where it already was.
+// toSpec converts an entry to an AddressSpec. since is the existing releasingSince value, or nil.
 func toSpec(e ipam.Entry, since *metav1.Time) v1alpha1.AddressSpec {
 	s := v1alpha1.AddressSpec{Address: e.Address.String(), Pool: e.Pool, ProxyPool: e.ProxyPool, Phase: v1alpha1.AddressPhase(e.Phase)}
 	for _, h := range e.Holders {
@@ -145,7 +146,7 @@ func toSpec(e ipam.Entry, since *metav1.Time) v1alpha1.AddressSpec {
 	return s
 }
 
-// PortsOf returns a LoadBalancer's ports as the ledger counts them.
+// PortsOf converts a LoadBalancer's ports to sorted ipam ports. The protocol defaults to TCP.
 func PortsOf(ports []clusterv1.Port) []ipam.Port {
 	out := make([]ipam.Port, 0, len(ports))
 	for _, p := range ports {

@@ -12,7 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// What is asked at each word of a proxy looks at no Address that is simply granted.
+// These queries run on every proxy status update, so they must not scan ordinary allocated
+// Addresses.
 func TestGrantedAddressesAreNotLookedAtAgain(t *testing.T) {
 	k := New(Options{Logger: slog.New(slog.DiscardHandler), Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {}})
 	version := 0
@@ -41,18 +42,18 @@ func TestGrantedAddressesAreNotLookedAtAgain(t *testing.T) {
 		return n
 	}
 	if n := looked(); n != 0 {
-		t.Errorf("%d of %d granted Addresses are looked at", n, many)
+		t.Errorf("scanned %d of %d allocated Addresses, want 0", n, many)
 	}
 	see(1, v1alpha1.AddressReleasing, "")
 	gone := see(2, v1alpha1.AddressReleasing, "")
 	see(3, v1alpha1.AddressGranted, "prod/web-3")
 	see(4, v1alpha1.AddressReleasing, "")
 	see(5, v1alpha1.AddressGranted, "prod/web-5")
-	see(4, v1alpha1.AddressGranted, "") // came back
+	see(4, v1alpha1.AddressGranted, "") // The holder reclaimed the address.
 	see(5, v1alpha1.AddressGranted, "")
 	k.Forget(gone)
 	if n := looked(); n != 2 {
-		t.Errorf("%d Addresses are looked at, 2 are being released or kept", n)
+		t.Errorf("scanned %d Addresses, want 2", n)
 	}
 	names := func(all []Address) (out []string) {
 		for _, a := range all {
@@ -62,11 +63,11 @@ func TestGrantedAddressesAreNotLookedAtAgain(t *testing.T) {
 		return out
 	}
 	for what, c := range map[string]struct{ got, want []string }{
-		"being released": {names(k.Releasing("edge")), []string{"10.0.0.2"}},
-		"of the pool":    {names(k.ReleasingInPool("public")), []string{"10.0.0.2"}},
-		"kept":           {names(k.Held("public")), []string{"10.0.0.4"}},
-		"kept for prod":  {names(k.HeldFor("prod")), []string{"10.0.0.4"}},
-		"both":           {names(k.Unsettled()), []string{"10.0.0.2", "10.0.0.4"}},
+		"being released":        {names(k.Releasing("edge")), []string{"10.0.0.2"}},
+		"releasing in pool":     {names(k.ReleasingInPool("public")), []string{"10.0.0.2"}},
+		"orphaned":              {names(k.Held("public")), []string{"10.0.0.4"}},
+		"orphaned in namespace": {names(k.HeldFor("prod")), []string{"10.0.0.4"}},
+		"both":                  {names(k.Unsettled()), []string{"10.0.0.2", "10.0.0.4"}},
 	} {
 		if !slices.Equal(c.got, c.want) {
 			t.Errorf("%s: %v, want %v", what, c.got, c.want)

@@ -10,7 +10,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// idle is a store that gives a write that changes nothing no new version, as API servers do, and that may be away.
+// noopStore is a store that, like a real API server, keeps the resource version on a no-op update.
+// It can also simulate an outage.
 type idle struct {
 	*store
 	away bool
@@ -18,7 +19,7 @@ type idle struct {
 
 func (s *idle) Update(ctx context.Context, obj client.Object, opts ...client.UpdateOption) error {
 	if s.away {
-		return errors.New("no answer")
+		return errors.New("API server unreachable")
 	}
 	have := s.objects[obj.GetName()]
 	if e, err := toEntry(obj.(*v1alpha1.Address)); err == nil && have != nil && have.ResourceVersion == obj.GetResourceVersion() {
@@ -39,10 +40,10 @@ func TestAGrantEndsWhereThereIsNothingToChange(t *testing.T) {
 	}
 	s.away = true
 	if err := k.Release(t.Context(), n.Ref); err == nil {
-		t.Fatal("released without a word of the API server")
+		t.Fatal("Release() succeeded during the outage, want an error")
 	}
 	s.away = false
-	// It is wanted again, as it still stands there.
+	// The stored Address is still allocated, so reclaiming it is a no-op update.
 	g, err := k.Grant(t.Context(), n)
 	if err != nil || len(g.Held) != 1 || g.Held[0].Phase != ipam.Granted {
 		t.Errorf("%+v, %v", g, err)
@@ -57,9 +58,9 @@ func TestAnAddressThatCameBackIsNews(t *testing.T) {
 	}
 	before, _ := k.Get("192.0.2.0")
 	back := before.Object.DeepCopy()
-	back.ResourceVersion = "9" // it was Releasing in between
+	back.ResourceVersion = "9" // Simulate a missed change to Releasing and back.
 	k.Observe(back)
 	if after, _ := k.Get("192.0.2.0"); after.Version != 9 || before.Version == 9 {
-		t.Errorf("version %d after %d", after.Version, before.Version)
+		t.Errorf("got version %d (previously %d), want it to advance to 9", after.Version, before.Version)
 	}
 }

@@ -15,11 +15,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// store is an API server for Addresses: versions, conflicts, preconditions, watches that lag, and answers that get lost.
+// store is a fake API server for Addresses. It simulates resource versions, conflicts,
+// preconditions, delayed watches and lost responses.
 type store struct {
 	mu      sync.Mutex
 	random  *rand.Rand
-	faults  float64 // share of requests that fail, half of them after they took effect
+	faults  float64 // fraction of requests that fail, half of them after taking effect
 	version int64
 	objects map[string]*v1alpha1.Address
 	watches []chan func(*Keeper)
@@ -32,7 +33,8 @@ func newStore(seed uint64, faults float64) *store {
 	return &store{random: rand.New(rand.NewPCG(seed, 0)), faults: faults, objects: map[string]*v1alpha1.Address{}}
 }
 
-// watch feeds a keeper in order, late, until the function returned is called, which delivers the rest.
+// watch delivers events to k asynchronously and in order. finish delivers the remaining events and
+// stops the watch.
 func (s *store) watch(k *Keeper) (finish func()) {
 	events := make(chan func(*Keeper), 1<<20)
 	s.mu.Lock()
@@ -65,7 +67,7 @@ func (s *store) tell(e func(*Keeper)) {
 	}
 }
 
-// request runs one, which may fail before or after.
+// request runs f and may inject a failure before or after it.
 func (s *store) request(f func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +79,7 @@ func (s *store) request(f func() error) error {
 	err := f()
 	if err == nil && draw < s.faults {
 		s.denied++
-		return fmt.Errorf("the answer got lost")
+		return fmt.Errorf("response lost")
 	}
 	return err
 }

@@ -6,7 +6,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Client is a client that asks before each write whether it may.
+// Client wraps c so that create, update, patch, delete and status writes fail if check returns an
+// error.
 func Client(c client.Client, check func(context.Context) error) client.Client {
 	return &guarded{c, check}
 }

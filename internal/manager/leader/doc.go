@@ -1,10 +1,9 @@
-// Package leader keeps a manager from writing where it doesn't lead any more, or where the hub isn't the one that its caches are of.
+// Package leader blocks a manager's writes when it may have lost leadership or when its caches no
+// longer match the hub.
 //
-//	leaders' Lease, each renewal ─▶ Guard ◀─ a watch was opened, a list answered
-//	                                  │
-//	            every write asks ─────┴▶ renewed in time? still the hub that it was?
-//
-// A hub is another one, or an older copy of itself, where the UID of kube-system differs, or where the leaders' Lease reads older than it
-// was read or written before. An older copy it is also where an object, or a list, is at an earlier version than it was. Then a manager
-// ends its run and starts anew, with empty caches.
+// Before each write, [WriteFence] checks that the leader election Lease was renewed in time. If a
+// list or watch has started since the last check, it also verifies that the hub was not restored
+// from a backup or replaced. The signs of that are a different kube-system UID, a Lease that is
+// older than before, or a resource version that has decreased. The manager then restarts with empty
+// caches.
 package leader

@@ -14,43 +14,48 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ErrHubChanged ends a manager's run: the hub is not the one that its caches are of.
-var ErrHubChanged = errors.New("the hub is not the one that it was")
+// ErrHubChanged means that the manager's caches no longer match the hub, so the manager must
+// restart.
+var ErrHubChanged = errors.New("the hub cluster was restored from a backup or replaced")
 
-// ErrNotLeading refuses a write: another may lead by now.
-var ErrNotLeading = errors.New("the leader's Lease was not renewed in time, another manager may lead by now")
+// ErrNotLeading rejects a write because another manager may have become the leader.
+var ErrNotLeading = errors.New("the leader election Lease was not renewed in time; another manager may be the leader")
 
-// Options of a Guard.
+// Options configures a WriteFence.
 type Options struct {
-	// Lock is the leaders' Lease; nil: nobody else ever leads.
+	// Lock is the leader election lock, or nil if leader election is disabled.
 	Lock resourcelock.Interface
-	// Read is another lock on the same Lease: a Lock writes over what it read last, and only whoever elects may read by it.
+	// ReadLock is a second lock on the same Lease, used only for reading. A lock bases its updates on
+	// its last read, so only the leader elector may read through Lock.
 	Read resourcelock.Interface
-	// RenewDeadline is for how long a renewal is good.
+	// RenewDeadline is how long writes are allowed after a Lease renewal.
 	RenewDeadline time.Duration
-	// HubUID reads the UID of kube-system from the API server itself.
+	// HubUID reads the UID of the kube-system namespace, bypassing the cache.
 	HubUID func(context.Context) (string, error)
-	// Now is a monotonic clock.
+	// Now returns the current time from a monotonic clock.
 	Now func() time.Time
 }
 
-// Guard is a lock for leader election that remembers what it read and wrote. It is safe for concurrent use, and good for one run.
+// WriteFence wraps a leader election lock and tracks its reads and writes to decide whether the
+// manager may write. It is safe for concurrent use and must not be reused after the manager
+// restarts.
 type Guard struct {
 	Options
 
 	mu      sync.Mutex
 	seen    record
-	renewed time.Time // when the last renewal that succeeded was sent; the zero time: never
-	opened  int       // watches opened and lists answered
+	renewed time.Time // when the last successful renewal was sent, or zero if not leading
+	opened  int       // number of lists and watches so far
 	changed error
 	end     func(error)
 
 	confirming sync.Mutex
-	confirmed  int    // of opened
-	uid        string // of the hub
+	confirmed  int    // value of listWatches at the last verification
+	uid        string // UID of the hub's kube-system namespace
 }
 
-// record is how far a leaders' Lease has come. Between two holders the transitions rise; one holder's times are of one clock.
+// leaseVersion orders the states of a Lease by leader transitions and then by renew time. Times are
+// thus compared only within one leader's term, where they come from the same clock.
 type record struct {
 	there       bool
 	transitions int
@@ -61,10 +66,11 @@ func (r record) compare(o record) int {
 	return cmp.Or(cmp.Compare(r.transitions, o.transitions), r.renewal.Compare(o.renewal))
 }
 
-// New returns a guard that has seen nothing.
+// New returns a WriteFence.
 func New(o Options) *Guard { return &Guard{Options: o, end: func(error) {}} }
 
-// OnChange calls f once, with an error that is ErrHubChanged, when the hub is found to have changed.
+// OnChange registers f to be called once when a hub change is detected. The error wraps
+// ErrHubChanged.
 func (g *Guard) OnChange(f func(error)) {
 	g.mu.Lock()
 	g.end = f
@@ -75,7 +81,7 @@ func (g *Guard) OnChange(f func(error)) {
 	}
 }
 
-// change notes that the hub has changed.
+// markChanged records a hub change and returns the error of the first one that was detected.
 func (g *Guard) change(how string, args ...any) error {
 	g.mu.Lock()
 	first, end := g.changed == nil, g.end
@@ -90,8 +96,8 @@ func (g *Guard) change(how string, args ...any) error {
 	return err
 }
 
-// Meet looks who the hub is, before anything is read of it that is kept: what is found to have changed later has changed since.
-// A kube-system or a Lease that nobody made yet is none that could be lost.
+// RecordBaseline records the hub's identity and Lease for later comparison. Call it before filling
+// any cache. It is not an error if kube-system or the Lease does not exist yet.
 func (g *Guard) Meet(ctx context.Context) error {
 	if err := g.confirm(ctx, 0); err != nil && !apierrors.IsNotFound(err) {
 		return err
@@ -99,27 +105,29 @@ func (g *Guard) Meet(ctx context.Context) error {
 	return nil
 }
 
-// Opened notes that a watch was opened, or a list answered: the hub may have been restored meanwhile.
+// RecordListOrWatch makes the next Check verify the hub again, because the new list or watch may
+// have reached a restored hub.
 func (g *Guard) Opened() {
 	g.mu.Lock()
 	g.opened++
 	g.mu.Unlock()
 }
 
-// Follows takes an object as an informer has it, in place of the one that it had. A hub's versions only rise: one that goes back is of an
-// older copy, whatever the leaders' Lease says. Where nobody led for a while, that may be one of two copies.
+// ObserveUpdate inspects an informer update and records a hub change if the resource version
+// decreased. This detects restores that the Lease does not reveal, such as two restores in a row
+// while there was no leader.
 func (g *Guard) Follows(before, now client.Object) {
 	if order, err := resourceversion.CompareResourceVersion(now.GetResourceVersion(), before.GetResourceVersion()); err == nil && order < 0 {
 		g.WentBack(fmt.Sprintf("%T %s", now, client.ObjectKeyFromObject(now)), before.GetResourceVersion(), now.GetResourceVersion())
 	}
 }
 
-// WentBack notes that something which was at one version is at an earlier one now.
+// RecordRollback records a hub change because the resource version of an object or list decreased.
 func (g *Guard) WentBack(what, before, now string) {
-	_ = g.change("%s was at version %s, and is at %s", what, before, now) // whoever writes next is told
+	_ = g.change("the resource version of %s decreased from %s to %s", what, before, now) // The next Check returns the error.
 }
 
-// Check says why nothing may be written now.
+// Check returns an error if the manager must not write now.
 func (g *Guard) Check(ctx context.Context) error {
 	g.mu.Lock()
 	changed, renewed, opened := g.changed, g.renewed, g.opened
@@ -133,7 +141,8 @@ func (g *Guard) Check(ctx context.Context) error {
 	return g.confirm(ctx, opened)
 }
 
-// confirm looks whether the hub is the one that it was, unless that was done since what was opened.
+// verifyHub checks that the hub was not restored or replaced, unless an earlier check already
+// covered the given number of lists and watches.
 func (g *Guard) confirm(ctx context.Context, opened int) error {
 	g.confirming.Lock()
 	defer g.confirming.Unlock()
@@ -146,23 +155,24 @@ func (g *Guard) confirm(ctx context.Context, opened int) error {
 	uid, err := g.HubUID(ctx)
 	switch {
 	case err != nil:
-		return fmt.Errorf("asking the hub who it is: %w", err)
+		return fmt.Errorf("reading the UID of the hub's kube-system namespace: %w", err)
 	case g.uid != "" && uid != g.uid:
-		return g.change("its kube-system was %s and is %s", g.uid, uid)
+		return g.change("the UID of namespace kube-system changed from %s to %s", g.uid, uid)
 	}
 	if g.Lock != nil {
-		// Not found: nobody has led yet. Where a Lease was seen before, read says that the hub has changed.
+		// NotFound means that there has been no leader yet. If a known Lease disappears, read returns
+		// ErrHubChanged instead.
 		if _, _, err := g.read(ctx, g.Read); err != nil && !apierrors.IsNotFound(err) {
-			return fmt.Errorf("reading the leader's Lease: %w", err)
+			return fmt.Errorf("reading the leader election Lease: %w", err)
 		}
 	}
 	g.uid, g.confirmed = uid, opened
 	return nil
 }
 
-// note takes a record that was read or written.
+// observeLease remembers the newest Lease state that was read or written.
 func (g *Guard) note(l *resourcelock.LeaderElectionRecord) {
-	r := record{true, l.LeaderTransitions, l.RenewTime.Time.Truncate(time.Microsecond)} // as it is stored
+	r := record{true, l.LeaderTransitions, l.RenewTime.Time.Truncate(time.Microsecond)} // The API server stores microseconds.
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.seen.there || r.compare(g.seen) > 0 {
@@ -170,7 +180,8 @@ func (g *Guard) note(l *resourcelock.LeaderElectionRecord) {
 	}
 }
 
-// Get reads the Lease, and looks whether it is older than it was.
+// Get reads the Lease. It returns ErrHubChanged if the Lease has disappeared or is older than
+// before.
 func (g *Guard) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	return g.read(ctx, g.Lock)
 }
@@ -185,12 +196,12 @@ func (g *Guard) read(ctx context.Context, by resourcelock.Interface) (*resourcel
 	l, raw, err := by.Get(ctx)
 	switch {
 	case apierrors.IsNotFound(err) && before.there:
-		return nil, nil, g.change("the leader's Lease is gone")
+		return nil, nil, g.change("the leader election Lease no longer exists")
 	case err != nil:
 		return nil, nil, err
 	}
 	if r := (record{true, l.LeaderTransitions, l.RenewTime.Time.Truncate(time.Microsecond)}); before.there && r.compare(before) < 0 {
-		return nil, nil, g.change("the leader's Lease was renewed at %s in term %d, and reads %s in term %d",
+		return nil, nil, g.change("the leader election Lease went back from renew time %s (term %d) to %s (term %d)",
 			before.renewal.UTC().Format(time.RFC3339), before.transitions, r.renewal.UTC().Format(time.RFC3339), r.transitions)
 	}
 	g.note(l)
@@ -216,16 +227,16 @@ func (g *Guard) write(ctx context.Context, l resourcelock.LeaderElectionRecord, 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.renewed = sent; l.HolderIdentity == "" {
-		g.renewed = time.Time{} // released
+		g.renewed = time.Time{} // The leader released the Lease.
 	}
 	return nil
 }
 
-// RecordEvent is the lock's.
+// RecordEvent implements resourcelock.Interface.
 func (g *Guard) RecordEvent(s string) { g.Lock.RecordEvent(s) }
 
-// Identity is the lock's.
+// Identity implements resourcelock.Interface.
 func (g *Guard) Identity() string { return g.Lock.Identity() }
 
-// Describe is the lock's.
+// Describe implements resourcelock.Interface.
 func (g *Guard) Describe() string { return g.Lock.Describe() }

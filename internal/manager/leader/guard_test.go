@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// lease is a Lease that tests change.
+// lease is a fake leader election lock.
 type lease struct {
 	record *resourcelock.LeaderElectionRecord
 	fails  error
@@ -52,7 +52,7 @@ func (*lease) RecordEvent(string) {}
 func (*lease) Identity() string   { return "me" }
 func (*lease) Describe() string   { return "lease" }
 
-// scene is a guard, its Lease, its hub and its clock.
+// fixture is a WriteFence with a fake Lease, hub UID and clock.
 type scene struct {
 	*Guard
 	lease *lease
@@ -79,7 +79,7 @@ func (s *scene) renew(holder string, term int) error {
 func TestOnlyWhoRenewedInTimeMayWrite(t *testing.T) {
 	s, ctx := newScene(), t.Context()
 	if err := s.Check(ctx); !errors.Is(err, ErrNotLeading) {
-		t.Errorf("before the first renewal: %v", err)
+		t.Errorf("Check() before the first renewal = %v, want ErrNotLeading", err)
 	}
 	for _, c := range []struct {
 		name  string
@@ -88,9 +88,9 @@ func TestOnlyWhoRenewedInTimeMayWrite(t *testing.T) {
 		want  error
 	}{
 		{"renewed", func() { _ = s.renew("me", 1) }, 9 * time.Second, nil},
-		{"a while ago", func() {}, time.Second, ErrNotLeading},
+		{"renew deadline passed", func() {}, time.Second, ErrNotLeading},
 		{"renewed again", func() { _ = s.renew("me", 1) }, 0, nil},
-		{"a renewal fails", func() { s.lease.fails = errors.New("away"); _ = s.renew("me", 1); s.lease.fails = nil }, 10 * time.Second, ErrNotLeading},
+		{"a renewal fails", func() { s.lease.fails = errors.New("unreachable"); _ = s.renew("me", 1); s.lease.fails = nil }, 10 * time.Second, ErrNotLeading},
 		{"released", func() { _ = s.renew("me", 1); _ = s.renew("", 1) }, 0, ErrNotLeading},
 	} {
 		c.do()
@@ -109,13 +109,13 @@ func TestAnOlderHubEndsTheRun(t *testing.T) {
 	}{
 		"nothing":          {func(*scene) {}, false},
 		"an older renewal": {older, true},
-		"an earlier term, however young": {func(s *scene) {
+		"earlier term with a newer time": {func(s *scene) {
 			s.lease.record.LeaderTransitions, s.lease.record.RenewTime = 2, metav1.NewTime(s.now.Add(time.Hour))
 		}, true},
-		"a later term, of a slow clock": {func(s *scene) { s.lease.record.LeaderTransitions++; older(s) }, false},
+		"later term with an older time": {func(s *scene) { s.lease.record.LeaderTransitions++; older(s) }, false},
 		"the Lease is gone":             {func(s *scene) { s.lease.record = nil }, true},
 		"another hub":                   {func(s *scene) { s.hub = "other" }, true},
-		"the hub is away":               {func(s *scene) { s.lease.fails = errors.New("away") }, false},
+		"hub unreachable":               {func(s *scene) { s.lease.fails = errors.New("unreachable") }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene()
@@ -127,15 +127,15 @@ func TestAnOlderHubEndsTheRun(t *testing.T) {
 			}
 			c.change(s)
 			if err := s.Check(t.Context()); err != nil {
-				t.Fatalf("nothing was opened since: %v", err)
+				t.Fatalf("Check() without a new list or watch = %v, want nil", err)
 			}
 			s.Opened()
 			if err := s.Check(t.Context()); errors.Is(err, ErrHubChanged) != c.changed || errors.Is(s.ended, ErrHubChanged) != c.changed {
-				t.Errorf("%v; ended with %v", err, s.ended)
+				t.Errorf("unexpected error %v or OnChange error %v", err, s.ended)
 			}
 			if c.changed {
 				if err := s.Check(t.Context()); !errors.Is(err, ErrHubChanged) {
-					t.Errorf("it may write again: %v", err)
+					t.Errorf("second Check() = %v, want ErrHubChanged", err)
 				}
 			}
 		})
@@ -149,7 +149,7 @@ func TestTheElectionSeesAnOlderHubToo(t *testing.T) {
 	}
 	s.lease.record.RenewTime = metav1.NewTime(s.now.Add(-time.Minute))
 	if _, _, err := s.Get(t.Context()); !errors.Is(err, ErrHubChanged) || s.ended == nil {
-		t.Errorf("%v; ended with %v", err, s.ended)
+		t.Errorf("unexpected error %v or OnChange error %v", err, s.ended)
 	}
 }
 
@@ -184,19 +184,19 @@ func TestTheHubIsAskedOnceForAllThatWasOpened(t *testing.T) {
 			}
 		}
 		if s.asked != step.asked {
-			t.Errorf("%s: asked %d times, want %d", step.path, s.asked, step.asked)
+			t.Errorf("%s: got %d hub UID reads, want %d", step.path, s.asked, step.asked)
 		}
 	}
 }
 
-// A manager that doesn't lead yet has filled its caches when the hub is restored: it knows by what it read before them.
+// A standby manager also has caches. It detects a restore by comparing against its baseline.
 func TestAManagerThatNeverLedKnowsAHubThatWasRestoredSince(t *testing.T) {
 	old := func() *scene {
 		s := newScene()
 		if err := s.renew("other", 7); err != nil {
 			t.Fatal(err)
 		}
-		s.Guard = New(s.Options) // another manager wrote that
+		s.Guard = New(s.Options) // Start a second manager that has not seen the Lease.
 		return s
 	}
 	read := func(s *scene) error {
@@ -209,15 +209,15 @@ func TestAManagerThatNeverLedKnowsAHubThatWasRestoredSince(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := read(s); !errors.Is(err, ErrHubChanged) {
-		t.Errorf("the Lease went back: %v", err)
+		t.Errorf("after the Lease went back: got %v, want ErrHubChanged", err)
 	}
 	if err := read(old()); err != nil {
-		t.Errorf("who looked at nothing before can't know: %v", err)
+		t.Errorf("without a baseline: got %v, want nil", err)
 	}
 
 	s = newScene()
 	if err := s.Meet(t.Context()); err != nil {
-		t.Errorf("a hub that no manager led yet: %v", err)
+		t.Errorf("without a Lease: got %v, want nil", err)
 	}
 	s.hub = "another"
 	if err := s.renew("me", 1); err != nil {
@@ -225,16 +225,17 @@ func TestAManagerThatNeverLedKnowsAHubThatWasRestoredSince(t *testing.T) {
 	}
 	s.Opened()
 	if err := s.Check(t.Context()); !errors.Is(err, ErrHubChanged) {
-		t.Errorf("another hub answers: %v", err)
+		t.Errorf("after the hub was replaced: got %v, want ErrHubChanged", err)
 	}
 	s = newScene()
-	s.lease.fails = errors.New("away")
+	s.lease.fails = errors.New("unreachable")
 	if err := s.Meet(t.Context()); err == nil {
-		t.Error("nothing was read, and it was content")
+		t.Error("RecordBaseline() succeeded with an unreachable hub, want an error")
 	}
 }
 
-// Of two copies, restored one after the other while nobody leads, the later one has the younger Lease. Versions go back all the same.
+// If two backups are restored in a row while there is no leader, the Lease can move forward
+// although resource versions decrease.
 func TestAnObjectWhoseVersionGoesBackEndsTheRun(t *testing.T) {
 	at := func(version string) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "l", ResourceVersion: version}}
@@ -252,7 +253,7 @@ func TestAnObjectWhoseVersionGoesBackEndsTheRun(t *testing.T) {
 			t.Errorf("from %q to %q: %v", c.before, c.now, s.ended)
 		}
 		if err := s.Check(t.Context()); errors.Is(err, ErrHubChanged) != c.ends {
-			t.Errorf("from %q to %q it may write: %v", c.before, c.now, err)
+			t.Errorf("from %q to %q: unexpected Check() result %v", c.before, c.now, err)
 		}
 	}
 }

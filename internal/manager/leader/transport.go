@@ -2,7 +2,7 @@ package leader
 
 import "net/http"
 
-// Transport tells a guard of each watch that is opened and each list that is answered, before anybody reads it.
+// Transport wraps next so that g learns of each list and watch response before the caller reads it.
 func Transport(g *Guard, next http.RoundTripper) http.RoundTripper { return &telling{g, next} }
 
 type telling struct {
@@ -10,10 +10,10 @@ type telling struct {
 	next  http.RoundTripper
 }
 
-// WrappedRoundTripper lets client-go find the transport below.
+// WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *telling) WrappedRoundTripper() http.RoundTripper { return t.next }
 
-// RoundTrip tells of what an informer asks for: a read with parameters.
+// RoundTrip treats every GET request with query parameters as a list or watch.
 func (t *telling) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := t.next.RoundTrip(r)
 	if err == nil && r.Method == http.MethodGet && r.URL.RawQuery != "" {
