@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// panicked is the error of a provider that did.
+// panicError reports that a Provider method panicked.
 type panicked struct {
 	method string
 	value  any
@@ -18,33 +18,35 @@ type panicked struct {
 }
 
 func (p *panicked) Error() string {
-	return fmt.Sprintf("the provider's %s panicked: %v", p.method, p.value)
+	return fmt.Sprintf("provider method %s panicked: %v", p.method, p.value)
 }
 
-// silent is the error of a provider that doesn't return, though its context has ended.
+// timeoutError reports that a Provider method is still running after its context expired.
 type silent struct {
 	method  string
 	timeout time.Duration
 }
 
 func (s *silent) Error() string {
-	return fmt.Sprintf("the provider's %s hasn't returned, though its %s are over", s.method, s.timeout)
+	return fmt.Sprintf("provider method %s did not return within %s", s.method, s.timeout)
 }
 
-// grace is how long a call may go on after its context has ended.
+// gracePeriod is how long to wait for a call to return after its context expires.
 const grace = time.Second
 
-// calls contains a provider: one call an object at a time, each of bounded time, none that takes the process along.
+// callGuard isolates the controller from a faulty Provider. It enforces timeouts, recovers panics
+// and prevents overlapping calls for the same object.
 type calls struct {
 	timeout time.Duration
 	mu      sync.Mutex
-	// out is the method that hasn't returned, though its time is over.
+	// overdue maps an object to the method that is still running past its timeout.
 	out map[types.UID]string
-	// back hears of objects whose call has returned late.
+	// requeue is called when an overdue call finally returns.
 	back func(Object)
 }
 
-// call runs one method for an object.
+// call runs a Provider method for o. It fails immediately if an earlier call for o is still
+// running.
 func call[T any](ctx context.Context, c *calls, o Object, method string, f func(context.Context) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
@@ -61,7 +63,7 @@ func call[T any](ctx context.Context, c *calls, o Object, method string, f func(
 	done := make(chan result, 1)
 	go func() {
 		defer cancel()
-		r := result{err: &panicked{method: method, value: "the call ended its goroutine"}}
+		r := result{err: &panicked{method: method, value: "runtime.Goexit was called"}}
 		defer func() {
 			if v := recover(); v != nil {
 				r = result{err: &panicked{method, v, debug.Stack()}}
@@ -87,7 +89,7 @@ func call[T any](ctx context.Context, c *calls, o Object, method string, f func(
 	c.out[o.GetUID()] = method
 	c.mu.Unlock()
 	select {
-	case r := <-done: // it came just now, and may not have seen that it is late
+	case r := <-done: // The call may have finished before it was marked overdue, so clear the mark here.
 		c.mu.Lock()
 		delete(c.out, o.GetUID())
 		c.mu.Unlock()
@@ -97,7 +99,7 @@ func call[T any](ctx context.Context, c *calls, o Object, method string, f func(
 	return none, &silent{method, c.timeout}
 }
 
-// returned forgets that an object's call is out, and has the object looked at.
+// finish records that the call for o has returned, and requeues o if the call was overdue.
 func (c *calls) returned(o Object) {
 	c.mu.Lock()
 	_, wasLate := c.out[o.GetUID()]

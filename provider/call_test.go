@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// named is an object that is known by its UID alone.
+// uidObject is an Object that has only a UID.
 type named struct{ *unstructured.Unstructured }
 
 func (named) Contract() (*contract.Spec, *contract.Status) { return nil, nil }
@@ -32,20 +32,20 @@ func newCalls() (*calls, *[]Object) {
 func TestCallsContainAPanic(t *testing.T) {
 	c, _ := newCalls()
 	for name, f := range map[string]func(context.Context) (int, error){
-		"a panic":            func(context.Context) (int, error) { panic("a bug") },
-		"a panic of nothing": func(context.Context) (int, error) { panic(nil) },
-		"an exit":            func(context.Context) (int, error) { runtime.Goexit(); return 0, nil },
+		"panic":     func(context.Context) (int, error) { panic("a bug") },
+		"nil panic": func(context.Context) (int, error) { panic(nil) },
+		"Goexit":    func(context.Context) (int, error) { runtime.Goexit(); return 0, nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := call(t.Context(), c, object("a"), "Ensure", f)
 			var p *panicked
 			if !errors.As(err, &p) || p.method != "Ensure" {
-				t.Errorf("the error is %v", err)
+				t.Errorf("got error %v, want a panicError for Ensure", err)
 			}
 		})
 	}
 	if n, err := call(t.Context(), c, object("a"), "Ensure", func(context.Context) (int, error) { return 3, nil }); n != 3 || err != nil {
-		t.Errorf("the next call returns %d, %v", n, err)
+		t.Errorf("next call = %d, %v, want 3, nil", n, err)
 	}
 }
 
@@ -57,27 +57,26 @@ func TestCallsGiveUpOnWhatDoesNotReturn(t *testing.T) {
 		var s *silent
 		start := time.Now()
 		if _, err := call(t.Context(), c, object("a"), "Ensure", stuck); !errors.As(err, &s) || time.Since(start) != c.timeout+grace {
-			t.Fatalf("after %s the error is %v", time.Since(start), err)
+			t.Fatalf("call returned after %s with %v, want a timeoutError after the grace period", time.Since(start), err)
 		}
 		start = time.Now()
 		if _, err := call(t.Context(), c, object("a"), "Describe", stuck); !errors.As(err, &s) || s.method != "Ensure" || time.Since(start) != 0 {
-			t.Errorf("while it is out, the next call returns %v after %s", err, time.Since(start))
+			t.Errorf("overlapping call returned %v after %s, want an immediate timeoutError", err, time.Since(start))
 		}
 		if n, err := call(t.Context(), c, object("b"), "Describe", func(context.Context) (int, error) { return 2, nil }); n != 2 || err != nil {
-			t.Errorf("another object's call returns %d, %v", n, err)
+			t.Errorf("call for another object = %d, %v, want 2, nil", n, err)
 		}
 		close(free)
 		synctest.Wait()
 		if len(*back) != 1 || (*back)[0].GetUID() != "a" {
-			t.Errorf("%d objects are told to be looked at", len(*back))
+			t.Errorf("got %d requeued objects, want only object a", len(*back))
 		}
 		if n, err := call(t.Context(), c, object("a"), "Describe", stuck); n != 1 || err != nil {
-			t.Errorf("once it is back, the next call returns %d, %v", n, err)
+			t.Errorf("call after the overdue call returned = %d, %v, want 1, nil", n, err)
 		}
 	})
 }
 
-// One that heeds its context says itself what was the matter.
 func TestCallsEndByTheirContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, back := newCalls()
@@ -86,7 +85,7 @@ func TestCallsEndByTheirContext(t *testing.T) {
 			return 0, ctx.Err()
 		})
 		if !errors.Is(err, context.DeadlineExceeded) || len(*back) != 0 || len(c.out) != 0 {
-			t.Errorf("the error is %v, and %d are out", err, len(c.out))
+			t.Errorf("got error %v and %d overdue calls, want DeadlineExceeded and none", err, len(c.out))
 		}
 	})
 }

@@ -19,36 +19,40 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Credentials to manage a load balancer with.
+// Credentials identifies the credentials for managing a load balancer.
 type Credentials struct {
-	// Ref is where they come from; nil: nobody named any, so the provider uses its own.
+	// Ref refers to the object that holds the credentials. If it is nil, the provider uses its
+	// default credentials.
 	Ref *contract.CredentialReference
-	// Namespace of what Ref names, where its kind has one.
+	// Namespace is the namespace of the referenced object, if its kind is namespaced.
 	Namespace string
-	// Secret has the data, where Ref names a Secret. Other kinds are for the provider to read.
+	// Secret holds the data if Ref refers to a Secret. The provider must read other kinds itself.
 	Secret Secret
 }
 
-// Secret is a Secret's data. It prints as nothing.
+// Secret holds the data of a Secret. It is redacted when formatted or marshaled to JSON.
 type Secret map[string][]byte
 
 const redacted = "(redacted)"
 
-// Format prints no data, whatever the verb.
+// Format prints a placeholder instead of the data.
 func (Secret) Format(f fmt.State, _ rune) { fmt.Fprint(f, redacted) }
 
-// MarshalJSON writes no data.
+// MarshalJSON returns a placeholder instead of the data.
 func (Secret) MarshalJSON() ([]byte, error) { return []byte(`"` + redacted + `"`), nil }
 
-// InfraCluster is a kind of InfraCluster whose credentials are the provider's too.
+// InfraCluster identifies a Cluster API infrastructure cluster kind whose credentials the provider
+// can use.
 type InfraCluster struct {
 	schema.GroupKind
-	// CredentialField is the field of its spec that names them, such as identityRef of an AWSCluster. Default: credentialRef.
+	// CredentialField is the spec field that refers to the credentials, such as identityRef for an
+	// AWSCluster. It defaults to credentialRef.
 	CredentialField string
 }
 
-// credentials of an object: its own; else those of its Cluster's infrastructure, if that is of the provider's family; else none. A
-// problem says why there are none though somebody named some, or may have: never are the provider's own used instead.
+// credentials resolves the credentials for o from spec.credentialRef, or else from the Cluster's
+// InfraCluster if its kind is in Options.InfraClusters. If a reference cannot be read or resolved,
+// it returns a Problem and never falls back to the provider's default credentials.
 func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, *diag.Problem, error) {
 	spec, _ := o.Contract()
 	out, field := Credentials{Ref: spec.CredentialRef, Namespace: o.GetNamespace()}, "spec.credentialRef"
@@ -64,12 +68,12 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 	}
 	name := out.Ref.Name
 	if out.Namespace != o.GetNamespace() {
-		return Credentials{}, diag.Problemf(contract.ReasonCredentialsNotFound, "%s names Secret %s of namespace %s, and is itself of %s: put the Secret there, or name another in spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
+		return Credentials{}, diag.Problemf(contract.ReasonCredentialsNotFound, "%s refers to Secret %s in namespace %s, but the Secret must be in namespace %s. Move it, or set spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
 	}
 	s := &corev1.Secret{}
 	err := r.live.Get(ctx, types.NamespacedName{Namespace: out.Namespace, Name: name}, s)
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return out, diag.Problemf(contract.ReasonCredentialsNotFound, "The credentials in Secret %s can't be read: %v. Create it, let the provider read it, or mend %s.", name, err, field), nil
+		return out, diag.Problemf(contract.ReasonCredentialsNotFound, "Cannot read credentials from Secret %s: %v. Create the Secret, allow the provider to read it, or correct %s.", name, err, field), nil
 	}
 	if err != nil {
 		return out, nil, fmt.Errorf("reading Secret %s: %w", name, err)
@@ -78,8 +82,9 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 	return out, nil, nil
 }
 
-// ofFamily are the credentials that the InfraCluster of a Cluster names, without their data, and the field that does; a nil Ref: none. Where
-// it is no more, they are those that were used last.
+// inheritedCredentials returns the credential reference of the Cluster's InfraCluster, if any, and
+// a description of its source for messages. If the InfraCluster no longer exists, it returns the
+// last reference used.
 func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *diag.Problem, error) {
 	missing := func(format string, args ...any) (Credentials, string, *diag.Problem, error) {
 		return Credentials{}, "", diag.Problemf(contract.ReasonCredentialsNotFound, format, args...), nil
@@ -94,7 +99,7 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 		var err error
 		infra, err = capicontract.Read(ctx, r.live, r.kinds, ref.Kind, cluster.GetNamespace(), ref.Name)
 		if apierrors.IsForbidden(err) {
-			return missing("Which credentials %s of Cluster %s names can't be read: %v. Give the provider that right, or name credentials in spec.credentialRef.", ref, cluster.GetName(), err)
+			return missing("Cannot read the credential reference from %s of Cluster %s: %v. Grant the provider this permission, or set spec.credentialRef.", ref, cluster.GetName(), err)
 		}
 		if err != nil {
 			return Credentials{}, "", nil, err
@@ -104,23 +109,25 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 		last, err := remembered(o)
 		switch {
 		case err != nil:
-			return missing("The annotation %s can't be read: %v. Remove it, and name the credentials in spec.credentialRef.", contract.CredentialsAnnotation, err)
+			return missing("Annotation %s is invalid: %v. Remove it and set spec.credentialRef.", contract.CredentialsAnnotation, err)
 		case last.Ref != nil || cluster == nil || o.GetDeletionTimestamp() != nil:
 			return last, "the annotation " + contract.CredentialsAnnotation, nil, nil
 		}
-		return missing("%s, whose credentials are to be used, isn't there, though Cluster %s refers to it: create it, or name credentials in spec.credentialRef.", ref, cluster.GetName())
+		return missing("Cannot determine credentials: %s, referenced by Cluster %s, does not exist. Create it, or set spec.credentialRef.", ref, cluster.GetName())
 	}
 	name := cmp.Or(r.InfraClusters[n].CredentialField, "credentialRef")
 	field := fmt.Sprintf("spec.%s of %s", name, ref)
 	out, err := namedBy(infra, name)
 	if err != nil {
-		return missing("%s %v: mend it, or name credentials in spec.credentialRef.", field, err)
+		return missing("%s is invalid: %v. Correct it, or set spec.credentialRef.", field, err)
 	}
 	return out, field, nil, nil
 }
 
-// namedBy reads a field of an InfraCluster's spec that names credentials, as leniently as such fields differ: with a kind or none, which is a
-// Secret's; with an apiGroup, an apiVersion or neither, which is the InfraCluster's own group; with a namespace or none. A nil Ref: none are named.
+// parseCredentialRef parses a credential reference in an InfraCluster's spec. Ref is nil if the
+// field is unset. Infrastructure providers use different formats, so only the name is required. The
+// kind defaults to Secret. The namespace, and the group of other kinds, default to those of the
+// InfraCluster.
 func namedBy(infra *unstructured.Unstructured, field string) (Credentials, error) {
 	x, found, err := unstructured.NestedFieldNoCopy(infra.Object, "spec", field)
 	if err != nil || !found || x == nil {
@@ -128,13 +135,13 @@ func namedBy(infra *unstructured.Unstructured, field string) (Credentials, error
 	}
 	says, isObject := x.(map[string]any)
 	if !isObject {
-		return Credentials{}, errors.New("isn't an object with kind and name")
+		return Credentials{}, errors.New("must be an object with kind and name")
 	}
 	of := map[string]string{}
 	for _, key := range []string{"apiGroup", "apiVersion", "kind", "namespace", "name"} {
 		text, isText := says[key].(string)
 		if says[key] != nil && !isText {
-			return Credentials{}, fmt.Errorf("has a %s that is no text", key)
+			return Credentials{}, fmt.Errorf("%s must be a string", key)
 		}
 		of[key] = text
 	}
@@ -142,7 +149,7 @@ func namedBy(infra *unstructured.Unstructured, field string) (Credentials, error
 	case of["name"] == "" && of["kind"] == "":
 		return Credentials{}, nil
 	case of["name"] == "":
-		return Credentials{}, errors.New("has no name")
+		return Credentials{}, errors.New("name is required")
 	}
 	ref := &contract.CredentialReference{APIGroup: of["apiGroup"], Kind: cmp.Or(of["kind"], "Secret"), Name: of["name"]}
 	if v := of["apiVersion"]; v != "" {
@@ -153,19 +160,20 @@ func namedBy(infra *unstructured.Unstructured, field string) (Credentials, error
 	return Credentials{Ref: ref, Namespace: cmp.Or(of["namespace"], infra.GetNamespace())}, nil
 }
 
-// used is what an object's annotation says of credentials.
+// savedCredentialRef is the JSON value of contract.CredentialsAnnotation.
 type used struct {
 	contract.CredentialReference `json:",inline"`
 	Namespace                    string `json:"namespace"`
 }
 
-// remember writes down which credentials are used, where the object itself doesn't say it.
+// saveCredentialRef records an inherited credential reference in an annotation on o. It removes the
+// annotation if the credentials are not inherited.
 func remember(o Object, c Credentials) {
 	spec, _ := o.Contract()
 	all := maps.Clone(o.GetAnnotations())
 	if spec.CredentialRef != nil || c.Ref == nil {
 		delete(all, contract.CredentialsAnnotation)
-	} else if text, err := json.Marshal(used{*c.Ref, c.Namespace}); err == nil { // of strings alone
+	} else if text, err := json.Marshal(used{*c.Ref, c.Namespace}); err == nil { // Marshaling strings cannot fail.
 		if all == nil {
 			all = map[string]string{}
 		}
@@ -174,7 +182,7 @@ func remember(o Object, c Credentials) {
 	o.SetAnnotations(all)
 }
 
-// remembered are the credentials that were used last, without their data.
+// loadCredentialRef returns the reference stored by saveCredentialRef, without Secret data.
 func remembered(o Object) (Credentials, error) {
 	text, found := o.GetAnnotations()[contract.CredentialsAnnotation]
 	if !found {
@@ -185,7 +193,7 @@ func remembered(o Object) (Credentials, error) {
 		return Credentials{}, err
 	}
 	if u.Name == "" {
-		return Credentials{}, errors.New("it has no name")
+		return Credentials{}, errors.New("name is required")
 	}
 	return Credentials{Ref: &u.CredentialReference, Namespace: u.Namespace}, nil
 }

@@ -26,7 +26,7 @@ import (
 
 const infraGroup = "infrastructure.cluster.x-k8s.io"
 
-// kept is an object with the contract's spec alone.
+// specObject is an Object that has a contract spec but no status.
 type kept struct {
 	*unstructured.Unstructured
 	spec contract.Spec
@@ -42,7 +42,7 @@ func newKept(annotations map[string]string) *kept {
 	return k
 }
 
-// of is an object of namespace ns, named as its kind is in small letters.
+// newUnstructured returns an object in namespace ns whose name is its lowercase kind.
 func of(group, version, kind string, spec any) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	u.SetGroupVersionKind(schema.GroupVersionKind{Group: group, Version: version, Kind: kind})
@@ -51,7 +51,7 @@ func of(group, version, kind string, spec any) *unstructured.Unstructured {
 	return u
 }
 
-// clusterOf refers to an infrastructure and a control plane, by their kinds.
+// clusterOf returns a Cluster that refers to the given infrastructure and control plane kinds.
 func clusterOf(infra, plane string) *unstructured.Unstructured {
 	return of(clusterKind.Group, "v1beta2", "Cluster", map[string]any{
 		"infrastructureRef": map[string]any{"apiGroup": infraGroup, "kind": infra, "name": strings.ToLower(infra)},
@@ -59,7 +59,8 @@ func clusterOf(infra, plane string) *unstructured.Unstructured {
 	})
 }
 
-// reading is a reconciler of a provider whose family has an AWSCluster, an AzureCluster and a FooCluster, and that may not read one kind.
+// newTestReconciler returns a reconciler that inherits credentials from AWSCluster, AzureCluster
+// and FooCluster. Reads of the forbidden kind fail.
 func reading(t *testing.T, forbidden string, there ...client.Object) *reconciler {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -78,7 +79,7 @@ func reading(t *testing.T, forbidden string, there ...client.Object) *reconciler
 				kind = "Secret"
 			}
 			if kind == forbidden {
-				return apierrors.NewForbidden(schema.GroupResource{Resource: kind}, key.Name, errors.New("user foo may not"))
+				return apierrors.NewForbidden(schema.GroupResource{Resource: kind}, key.Name, errors.New("user foo lacks permission"))
 			}
 			return c.Get(ctx, key, o, opts...)
 		},
@@ -91,7 +92,8 @@ func reading(t *testing.T, forbidden string, there ...client.Object) *reconciler
 	}}}
 }
 
-// Whose credentials are used, in the order of the proposal; and never the provider's own where others are named, or may be.
+// TestCredentials checks the precedence of credential sources, and that an unresolved reference
+// never falls back to the provider's default credentials.
 func TestCredentials(t *testing.T) {
 	ref := func(group, kind, name string) *contract.CredentialReference {
 		return &contract.CredentialReference{APIGroup: group, Kind: kind, Name: name}
@@ -108,43 +110,45 @@ func TestCredentials(t *testing.T) {
 		own         *contract.CredentialReference
 		annotations map[string]string
 		deleted     bool
-		// infra is the Cluster's kind; "": there is no Cluster. field is what is in spec of what is there; nil: it isn't.
+		// infra is the InfraCluster kind, or "" for no Cluster. spec is the InfraCluster's spec, or nil
+		// if it does not exist.
 		infra     string
 		spec      any
 		forbidden string
-		// want is group/kind/namespace/name; "": the provider's own. says is in the problem's message.
+		// want is group/kind/namespace/name, or "" for default credentials. wantMessage is a substring
+		// of the expected Problem.
 		want, says string
 		secret     bool
 	}{
-		"nobody names any":                     {},
-		"the object's own":                     {own: ref("", "Secret", "key"), want: "/Secret/ns/key", secret: true},
-		"its own go first":                     {own: ref("foo", "Account", "a"), infra: "FooCluster", forbidden: "FooCluster", want: "foo/Account/ns/a"},
-		"its own aren't there":                 {own: ref("", "", "none"), says: "spec.credentialRef"},
-		"another family's aren't asked":        {infra: "DockerCluster", forbidden: "DockerCluster", spec: named("credentialRef", named("name", "key"))},
-		"the family's names none":              {infra: "AWSCluster", spec: named()},
-		"nor does an empty one":                {infra: "AWSCluster", spec: named("identityRef", named("kind", "", "name", nil))},
-		"nor another field than its kind's":    {infra: "AWSCluster", spec: named("credentialRef", named("name", "key"))},
-		"of the family, by the usual field":    {infra: "FooCluster", spec: named("credentialRef", named("name", "key")), want: "/Secret/ns/key", secret: true},
-		"of the family, by its kind's field":   {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity", "name", "a")), want: infraGroup + "/AWSClusterRoleIdentity/ns/a"},
-		"of another namespace, by its kind":    {infra: "AzureCluster", spec: named("identityRef", named("apiVersion", "g/v1", "kind", "AzureClusterIdentity", "namespace", "x", "name", "a")), want: "g/AzureClusterIdentity/x/a"},
-		"a Secret, as core's":                  {infra: "AzureCluster", spec: named("identityRef", named("apiVersion", "v1", "kind", "Secret", "name", "key")), want: "/Secret/ns/key", secret: true},
-		"a Secret of another namespace":        {infra: "AzureCluster", spec: named("identityRef", named("kind", "Secret", "namespace", "x", "name", "key")), says: "of namespace x"},
-		"with what we don't know":              {infra: "FooCluster", spec: named("credentialRef", named("name", "key", "cloudName", "c", "cacert", int64(7))), want: "/Secret/ns/key", secret: true},
-		"a Secret that isn't there":            {infra: "FooCluster", spec: named("credentialRef", named("name", "none")), says: "spec.credentialRef of FooCluster foocluster"},
-		"no name":                              {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity")), says: "has no name"},
-		"no object":                            {infra: "AWSCluster", spec: named("identityRef", "a"), says: "isn't an object"},
-		"no text":                              {infra: "AWSCluster", spec: named("identityRef", named("name", int64(7))), says: "has a name that is no text"},
-		"no spec":                              {infra: "AWSCluster", spec: "a", says: "spec.identityRef of AWSCluster awscluster"},
-		"the family's may not be read":         {infra: "AWSCluster", forbidden: "AWSCluster", says: "user foo may not"},
-		"nor at the end":                       {infra: "AWSCluster", forbidden: "AWSCluster", annotations: last, deleted: true, says: "user foo may not"},
-		"the Secret may not be read":           {infra: "FooCluster", spec: named("credentialRef", named("name", "key")), forbidden: "Secret", says: "user foo may not"},
-		"the family's isn't there yet":         {infra: "AWSCluster", says: "isn't there"},
-		"it is no more":                        {infra: "AWSCluster", annotations: last, want: "/Secret/ns/key", secret: true},
-		"the Cluster is no more":               {annotations: last, want: "/Secret/ns/key", secret: true},
-		"it is no more, and was never used":    {infra: "AWSCluster", deleted: true},
-		"an annotation of somebody else":       {infra: "AWSCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, says: contract.CredentialsAnnotation},
-		"an annotation that says nothing":      {annotations: map[string]string{contract.CredentialsAnnotation: "{}"}, says: contract.CredentialsAnnotation},
-		"what the family names now goes first": {infra: "FooCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, spec: named("credentialRef", named("name", "key")), want: "/Secret/ns/key", secret: true},
+		"no reference":                      {},
+		"credentialRef":                     {own: ref("", "Secret", "key"), want: "/Secret/ns/key", secret: true},
+		"credentialRef takes precedence":    {own: ref("foo", "Account", "a"), infra: "FooCluster", forbidden: "FooCluster", want: "foo/Account/ns/a"},
+		"credentialRef not found":           {own: ref("", "", "none"), says: "spec.credentialRef"},
+		"unlisted kind is ignored":          {infra: "DockerCluster", forbidden: "DockerCluster", spec: named("credentialRef", named("name", "key"))},
+		"InfraCluster without reference":    {infra: "AWSCluster", spec: named()},
+		"empty reference":                   {infra: "AWSCluster", spec: named("identityRef", named("kind", "", "name", nil))},
+		"other field is ignored":            {infra: "AWSCluster", spec: named("credentialRef", named("name", "key"))},
+		"inherited from default field":      {infra: "FooCluster", spec: named("credentialRef", named("name", "key")), want: "/Secret/ns/key", secret: true},
+		"inherited from custom field":       {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity", "name", "a")), want: infraGroup + "/AWSClusterRoleIdentity/ns/a"},
+		"identity in another namespace":     {infra: "AzureCluster", spec: named("identityRef", named("apiVersion", "g/v1", "kind", "AzureClusterIdentity", "namespace", "x", "name", "a")), want: "g/AzureClusterIdentity/x/a"},
+		"Secret with apiVersion":            {infra: "AzureCluster", spec: named("identityRef", named("apiVersion", "v1", "kind", "Secret", "name", "key")), want: "/Secret/ns/key", secret: true},
+		"Secret in another namespace":       {infra: "AzureCluster", spec: named("identityRef", named("kind", "Secret", "namespace", "x", "name", "key")), says: "in namespace x"},
+		"unknown fields":                    {infra: "FooCluster", spec: named("credentialRef", named("name", "key", "cloudName", "c", "cacert", int64(7))), want: "/Secret/ns/key", secret: true},
+		"inherited Secret not found":        {infra: "FooCluster", spec: named("credentialRef", named("name", "none")), says: "spec.credentialRef of FooCluster foocluster"},
+		"no name":                           {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity")), says: "name is required"},
+		"reference is not an object":        {infra: "AWSCluster", spec: named("identityRef", "a"), says: "must be an object"},
+		"name is not a string":              {infra: "AWSCluster", spec: named("identityRef", named("name", int64(7))), says: "name must be a string"},
+		"malformed spec":                    {infra: "AWSCluster", spec: "a", says: "spec.identityRef of AWSCluster awscluster"},
+		"InfraCluster forbidden":            {infra: "AWSCluster", forbidden: "AWSCluster", says: "user foo lacks permission"},
+		"forbidden during deletion":         {infra: "AWSCluster", forbidden: "AWSCluster", annotations: last, deleted: true, says: "user foo lacks permission"},
+		"Secret forbidden":                  {infra: "FooCluster", spec: named("credentialRef", named("name", "key")), forbidden: "Secret", says: "user foo lacks permission"},
+		"InfraCluster not created yet":      {infra: "AWSCluster", says: "does not exist"},
+		"InfraCluster deleted":              {infra: "AWSCluster", annotations: last, want: "/Secret/ns/key", secret: true},
+		"Cluster deleted":                   {annotations: last, want: "/Secret/ns/key", secret: true},
+		"deletion without saved reference":  {infra: "AWSCluster", deleted: true},
+		"malformed annotation":              {infra: "AWSCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, says: contract.CredentialsAnnotation},
+		"empty annotation":                  {annotations: map[string]string{contract.CredentialsAnnotation: "{}"}, says: contract.CredentialsAnnotation},
+		"InfraCluster overrides annotation": {infra: "FooCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, spec: named("credentialRef", named("name", "key")), want: "/Secret/ns/key", secret: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := newKept(tc.annotations)
@@ -167,41 +171,41 @@ func TestCredentials(t *testing.T) {
 			}
 			if tc.says != "" {
 				if problem == nil || problem.Reason != contract.ReasonCredentialsNotFound || !strings.Contains(problem.Message, tc.says) {
-					t.Errorf("the problem is %+v, with %+v", problem, got)
+					t.Errorf("got problem %+v and credentials %+v, want a problem containing %q", problem, got, tc.says)
 				}
 				return
 			}
 			if problem != nil {
-				t.Fatalf("the problem is %+v", problem)
+				t.Fatalf("unexpected problem: %+v", problem)
 			}
 			text := ""
 			if got.Ref != nil {
 				text = strings.Join([]string{got.Ref.APIGroup, got.Ref.Kind, got.Namespace, got.Ref.Name}, "/")
 			}
 			if text != tc.want || (string(got.Secret["token"]) == "hidden") != tc.secret {
-				t.Errorf("they are %q, %d keys", text, len(got.Secret))
+				t.Errorf("got credentials %q with %d keys, want %q (Secret data: %t)", text, len(got.Secret), tc.want, tc.secret)
 			}
 		})
 	}
 }
 
-// What is remembered is what was used, and only where the object doesn't say it itself.
 func TestCredentialsAreRemembered(t *testing.T) {
 	o := newKept(nil)
 	used := Credentials{Ref: &contract.CredentialReference{APIGroup: "g", Kind: "Account", Name: "a"}, Namespace: "x", Secret: Secret{"token": []byte("hidden")}}
 	remember(o, used)
 	got, err := remembered(o)
 	if err != nil || got.Ref == nil || *got.Ref != *used.Ref || got.Namespace != "x" || strings.Contains(o.GetAnnotations()[contract.CredentialsAnnotation], "hidden") {
-		t.Errorf("%v is remembered as %+v, %v", o.GetAnnotations(), got, err)
+		t.Errorf("annotations %v load as %+v, %v, want the saved reference without Secret data", o.GetAnnotations(), got, err)
 	}
 	o.spec.CredentialRef = used.Ref
 	remember(o, used)
 	if len(o.GetAnnotations()) > 0 {
-		t.Errorf("though it says it itself it has %v", o.GetAnnotations())
+		t.Errorf("got annotations %v, want none when spec.credentialRef is set", o.GetAnnotations())
 	}
 }
 
-// The fields by which InfraClusters name credentials, by their providers' own CRDs.
+// TestCredentialFieldsOfInfraClusters checks the credential fields against the CRDs of real
+// infrastructure providers.
 func TestCredentialFieldsOfInfraClusters(t *testing.T) {
 	for kind, field := range map[string]string{"AWSCluster": "identityRef", "AzureCluster": "identityRef", "VSphereCluster": "identityRef", "GCPCluster": "credentialsRef"} {
 		t.Run(kind, func(t *testing.T) {
@@ -223,15 +227,16 @@ func TestCredentialFieldsOfInfraClusters(t *testing.T) {
 			example := map[string]any{"name": "a", "kind": "VSphereClusterIdentity"}
 			got, err := namedBy(of(infraGroup, "v1", kind, map[string]any{field: example}), field)
 			if err != nil || got.Ref == nil || got.Ref.Name != "a" || got.Ref.APIGroup != infraGroup {
-				t.Errorf("it is read as %+v, %v", got, err)
+				t.Errorf("got %+v, %v, want a reference to a in the infrastructure group", got, err)
 			}
 		})
 	}
 }
 
-// Whether a LoadBalancer is its Cluster's control plane's: what may not be read says nothing, and isn't taken for "no".
+// If reading the control plane object is forbidden, the role must be reported as unknown instead of
+// defaulting to a workload.
 func TestControlPlaneThatMayNotBeRead(t *testing.T) {
-	plane := of(infraGroup, "v1", "DockerCluster", nil) // whatever its kind
+	plane := of(infraGroup, "v1", "DockerCluster", nil) // Any kind can act as the control plane.
 	plane.SetAnnotations(map[string]string{"loadbalancer.cluster.x-k8s.io/name": "lb"})
 	for name, tc := range map[string]struct {
 		forbidden    string
@@ -239,13 +244,13 @@ func TestControlPlaneThatMayNotBeRead(t *testing.T) {
 		annotation   string
 		yes, unknown bool
 	}{
-		"its control plane names it":   {yes: true},
-		"that may not be read":         {forbidden: "DockerCluster", unknown: true},
-		"the role is said":             {forbidden: "DockerCluster", role: clusterv1.RoleControlPlane, yes: true},
-		"another role is":              {forbidden: "DockerCluster", role: clusterv1.RoleWorkload},
-		"the Cluster names it":         {forbidden: "DockerCluster", annotation: "lb", yes: true},
-		"the Cluster names another":    {forbidden: "DockerCluster", annotation: "other"},
-		"the Cluster goes before that": {annotation: "other"},
+		"named by control plane":             {yes: true},
+		"control plane forbidden":            {forbidden: "DockerCluster", unknown: true},
+		"explicit control plane role":        {forbidden: "DockerCluster", role: clusterv1.RoleControlPlane, yes: true},
+		"explicit workload role":             {forbidden: "DockerCluster", role: clusterv1.RoleWorkload},
+		"named by Cluster":                   {forbidden: "DockerCluster", annotation: "lb", yes: true},
+		"Cluster names another LoadBalancer": {forbidden: "DockerCluster", annotation: "other"},
+		"Cluster overrides control plane":    {annotation: "other"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster := clusterOf("FooCluster", "DockerCluster")
@@ -255,10 +260,10 @@ func TestControlPlaneThatMayNotBeRead(t *testing.T) {
 			l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "lb"}, Spec: clusterv1.LoadBalancerSpec{Role: tc.role}}
 			yes, problem, err := reading(t, tc.forbidden, plane.DeepCopy()).controlPlane(t.Context(), l, cluster)
 			if err != nil || yes != tc.yes || (problem != nil) != tc.unknown {
-				t.Errorf("it says %t, %+v, %v", yes, problem, err)
+				t.Errorf("got %t, %+v, %v, want %t (problem: %t)", yes, problem, err, tc.yes, tc.unknown)
 			}
-			if problem != nil && (problem.Reason != contract.ReasonRoleUnknown || !strings.Contains(problem.Message, "user foo may not")) {
-				t.Errorf("the problem is %+v", problem)
+			if problem != nil && (problem.Reason != contract.ReasonRoleUnknown || !strings.Contains(problem.Message, "user foo lacks permission")) {
+				t.Errorf("unexpected problem: %+v", problem)
 			}
 		})
 	}

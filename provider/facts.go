@@ -16,12 +16,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// defaultPort is a control plane's.
+// defaultPort is the default port of a control plane load balancer.
 const defaultPort = capicontract.DefaultAPIServerPort
 
 var clusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Cluster"}
 
-// refersTo is the name of the object of the provider's kind that a LoadBalancer refers to.
+// referencedName returns the name in l's spec.infrastructureRef if it refers to this provider's
+// kind.
 func (r *reconciler) refersTo(l *clusterv1.LoadBalancer) (string, bool) {
 	ref := l.Spec.InfrastructureRef
 	if ref == nil || ref.APIGroup != r.kind.Group || ref.Kind != r.kind.Kind {
@@ -30,7 +31,8 @@ func (r *reconciler) refersTo(l *clusterv1.LoadBalancer) (string, bool) {
 	return ref.Name, true
 }
 
-// loadBalancers are those that an object implements: one, if all is well.
+// loadBalancers returns the LoadBalancers that reference or own o. A valid configuration has
+// exactly one.
 func (r *reconciler) loadBalancers(ctx context.Context, o Object) ([]*clusterv1.LoadBalancer, error) {
 	all := &clusterv1.LoadBalancerList{}
 	if err := r.client.List(ctx, all, client.InNamespace(o.GetNamespace())); err != nil {
@@ -46,7 +48,8 @@ func (r *reconciler) loadBalancers(ctx context.Context, o Object) ([]*clusterv1.
 	return out, nil
 }
 
-// cluster reads the Cluster of an object or its LoadBalancer, from the API server itself; nil: there is none.
+// cluster reads the Cluster that l or o belongs to, bypassing the cache. It returns nil if there is
+// none.
 func (r *reconciler) cluster(ctx context.Context, o Object, l *clusterv1.LoadBalancer) (*unstructured.Unstructured, error) {
 	name := o.GetLabels()[clusterv1.ClusterNameLabel]
 	if l != nil && lifecycle.ClusterName(l) != "" {
@@ -58,7 +61,8 @@ func (r *reconciler) cluster(ctx context.Context, o Object, l *clusterv1.LoadBal
 	return capicontract.Read(ctx, r.live, r.kinds, clusterKind, o.GetNamespace(), name)
 }
 
-// controlPlane says whether a LoadBalancer is its Cluster's control plane's. A problem says why that can't be seen.
+// isControlPlane reports whether l is the control plane load balancer of its Cluster. It returns a
+// Problem if the controller lacks the permission to find out.
 func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *diag.Problem, error) {
 	if l.Spec.Role != "" || cluster == nil {
 		return lifecycle.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
@@ -68,7 +72,7 @@ func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer
 		plane, err := capicontract.Read(ctx, r.live, r.kinds, ref.Kind, cluster.GetNamespace(), ref.Name)
 		switch {
 		case apierrors.IsForbidden(err):
-			return false, diag.Problemf(contract.ReasonRoleUnknown, "%s of Cluster %s may name LoadBalancer %s as its own, and can't be read: %v. Give the provider that right, or set spec.role of the LoadBalancer.", ref, cluster.GetName(), l.Name, err), nil
+			return false, diag.Problemf(contract.ReasonRoleUnknown, "Cannot determine whether LoadBalancer %s serves the control plane of Cluster %s: reading %s: %v. Grant the provider this permission, or set spec.role on the LoadBalancer.", l.Name, cluster.GetName(), ref, err), nil
 		case err != nil:
 			return false, nil, err
 		case plane != nil:
@@ -78,8 +82,9 @@ func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer
 	return lifecycle.RoleOf(l, lifecycle.NamedBy(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
 }
 
-// heldBy says why nothing may be done outside; "": it may. A move of a Cluster to another hub wipes annotations and then
-// deletes: the load balancer goes on, for the other hub.
+// pauseMessage returns why reconciliation is paused, or "" if it is not. Moving a Cluster to
+// another hub counts as a pause: the move clears annotations and deletes the objects here, but the
+// new hub still needs the load balancer.
 func heldBy(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) string {
 	if l == nil {
 		return capicontract.PauseMessage(cluster, o)
@@ -87,7 +92,8 @@ func heldBy(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructu
 	return capicontract.PauseMessage(cluster, o, l)
 }
 
-// portsOf a LoadBalancer, with their defaults; for a control plane one, which goes to the API server's own.
+// effectivePorts returns the ports of l with defaults applied. A control plane load balancer
+// without ports gets one that forwards to the default API server port.
 func portsOf(l *clusterv1.LoadBalancer, controlPlane bool, e clusterv1.Endpoint) []clusterv1.Port {
 	ports := slices.Clone(l.Spec.Ports)
 	if len(ports) == 0 && controlPlane {

@@ -10,30 +10,34 @@ import (
 	"fairlead.dev/fairlead/provider/contract"
 )
 
-// said is who says which endpoint; one that is empty says nothing.
+// endpointSources holds the endpoints set on the Cluster, the LoadBalancer and the provider object.
+// Any of them may be empty.
 type said struct {
 	cluster, loadBalancer, own clusterv1.Endpoint
-	// controlPlane: the LoadBalancer is its Cluster's control plane's, so the Cluster's word counts.
+	// controlPlane is true for a control plane load balancer. Otherwise the Cluster's endpoint is
+	// ignored.
 	controlPlane bool
-	// exists: something is there outside already.
+	// exists is true if the external load balancer already exists.
 	exists bool
 }
 
-// passage is what the gate says.
+// endpointDecision is the result of resolveEndpoint.
 type passage struct {
-	// wait: nothing may be done outside.
+	// wait, if set, explains why the load balancer cannot be created yet.
 	wait *diag.Problem
-	// push is written to the object's spec.endpoint first.
+	// push, if set, must be written to the provider object's spec.endpoint before calling the
+	// provider.
 	push *clusterv1.Endpoint
-	// endpoint is the one to be made; empty: the provider chooses.
+	// endpoint is the endpoint to request. If it is empty, the provider chooses one.
 	endpoint clusterv1.Endpoint
-	// differs: what is outside goes on as it is, though another endpoint is asked for.
+	// endpointMismatch is set if the existing load balancer keeps an endpoint other than the
+	// requested one.
 	differs *diag.Problem
 }
 
-// gate lets nothing be made outside before the endpoint is settled that somebody set: the Cluster's must have come down to
-// the LoadBalancer, and the LoadBalancer's to the object. The generic object's word goes before the provider object's,
-// until something is outside, for no later word changes what certificates and kubeconfigs have.
+// resolveEndpoint decides which endpoint to use. It delays creation until the Cluster's endpoint
+// has propagated to the LoadBalancer, whose endpoint overrides that of the provider object. Once
+// the load balancer exists, its endpoint is fixed, because certificates and kubeconfigs contain it.
 func gate(s said) passage {
 	cluster := clusterv1.Endpoint{}
 	if s.controlPlane {
@@ -41,23 +45,23 @@ func gate(s said) passage {
 	}
 	switch {
 	case !isSet(cluster) || sameEndpoint(cluster, s.loadBalancer):
-	case s.exists: // the Cluster and its LoadBalancer are for others to bring together
+	case s.exists: // Other controllers handle a mismatch between the Cluster and the LoadBalancer.
 	case !isSet(s.loadBalancer):
-		return passage{wait: diag.Problemf(contract.ReasonEndpointNotPushed, "The Cluster has the endpoint %s, which its LoadBalancer doesn't say yet in spec.endpoint: nothing is made before.", text(cluster))}
+		return passage{wait: diag.Problemf(contract.ReasonEndpointNotPushed, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", text(cluster))}
 	default:
-		return passage{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster has the endpoint %s, and its LoadBalancer says %s in spec.endpoint: make them the same.", text(cluster), text(s.loadBalancer))}
+		return passage{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster's endpoint %s differs from the LoadBalancer's spec.endpoint %s. Set both to the same value.", text(cluster), text(s.loadBalancer))}
 	}
 	switch {
 	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.own):
 		return passage{endpoint: s.own}
 	case s.exists && isSet(s.own):
-		return passage{endpoint: s.own, differs: diag.Problemf(contract.ReasonEndpointDiffers, "The LoadBalancer says %s in spec.endpoint, and %s was made and is kept: say that there, or delete this object to have another one made.", text(s.loadBalancer), text(s.own))}
+		return passage{endpoint: s.own, differs: diag.Problemf(contract.ReasonEndpointDiffers, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", text(s.loadBalancer), text(s.own))}
 	}
 	push := s.loadBalancer
 	return passage{push: &push, endpoint: push}
 }
 
-// isSet says whether an endpoint says anything; as printed in the proposal, both fields may be null.
+// isSet reports whether e has both a host and a port. Manifests may leave either one null.
 func isSet(e clusterv1.Endpoint) bool { return e.Host != "" && e.Port != 0 }
 
 func sameEndpoint(a, b clusterv1.Endpoint) bool {
@@ -68,7 +72,6 @@ func text(e clusterv1.Endpoint) string {
 	return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 }
 
-// value is what a pointer has, empty where it has nothing.
 func value(e *clusterv1.Endpoint) clusterv1.Endpoint {
 	if e == nil {
 		return clusterv1.Endpoint{}

@@ -17,7 +17,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// What a technology is asked to check, where it can check more than a connection.
 func TestHealthCheck(t *testing.T) {
 	own, ofClass := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: "/ok"}
 	scheme := runtime.NewScheme()
@@ -40,26 +39,26 @@ func TestHealthCheck(t *testing.T) {
 		can          Supports
 		want         *clusterv1.HealthCheck
 	}{
-		"a control plane":                        {controlPlane: true, can: Supports{HealthCheck: true}, want: translate.Readyz()},
-		"whose class says nothing":               {controlPlane: true, class: "plain", can: Supports{HealthCheck: true}, want: translate.Readyz()},
-		"whose class isn't there":                {controlPlane: true, class: "none", can: Supports{HealthCheck: true}, want: translate.Readyz()},
-		"whose class does":                       {controlPlane: true, class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
-		"whose class may not be read":            {controlPlane: true, class: "forbidden", can: Supports{HealthCheck: true}},
-		"that says it itself":                    {controlPlane: true, class: "checks", own: own, can: Supports{HealthCheck: true}, want: own},
-		"where the technology can't":             {controlPlane: true, class: "checks"},
-		"what it can't do is asked all the same": {controlPlane: true, own: own, want: own}, // and refused
-		"of a workload":                          {can: Supports{HealthCheck: true}},
-		"of a workload, by its class":            {class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
+		"control plane default":          {controlPlane: true, can: Supports{HealthCheck: true}, want: translate.Readyz()},
+		"class without defaults":         {controlPlane: true, class: "plain", can: Supports{HealthCheck: true}, want: translate.Readyz()},
+		"class not found":                {controlPlane: true, class: "none", can: Supports{HealthCheck: true}, want: translate.Readyz()},
+		"class default":                  {controlPlane: true, class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
+		"class forbidden":                {controlPlane: true, class: "forbidden", can: Supports{HealthCheck: true}},
+		"explicit check overrides class": {controlPlane: true, class: "checks", own: own, can: Supports{HealthCheck: true}, want: own},
+		"unsupported, class default":     {controlPlane: true, class: "checks"},
+		"unsupported, explicit check":    {controlPlane: true, own: own, want: own}, // Supports.validate rejects it later.
+		"workload":                       {can: Supports{HealthCheck: true}},
+		"workload with class default":    {class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &reconciler{live: live, Options: Options{Supports: tc.can}}
 			l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod", ClassName: tc.class, HealthCheck: tc.own}}
 			got, err := r.healthCheck(t.Context(), l, tc.controlPlane)
 			if err != nil || !equality.Semantic.DeepEqual(got, tc.want) {
-				t.Errorf("it is %+v, %v", got, err)
+				t.Errorf("healthCheck() = %+v, %v, want %+v", got, err, tc.want)
 			}
 			if l.Spec.Role != "" {
-				t.Error("the LoadBalancer was changed, which is shared")
+				t.Error("healthCheck() modified the shared LoadBalancer")
 			}
 		})
 	}

@@ -11,47 +11,52 @@ import (
 	"fairlead.dev/fairlead/provider/contract"
 )
 
-// target is one that a TargetGroup has.
+// desiredTarget is a target from a selected TargetGroup.
 type target struct {
 	Member
-	// disabled by annotation, rather than on its way out.
+	// disabled is true if the target drains because of the disabled annotation rather than for
+	// removal.
 	disabled bool
-	// beyond the Tenant's quota: it isn't added; one that is in stays.
+	// overQuota is true if the target exceeds the Tenant's quota. It is not added, but stays if
+	// already registered.
 	beyond bool
-	// missing says why it has no address.
+	// missing explains why the target has no usable address.
 	missing *diag.Problem
-	// drainFor is how long open connections may run on; 0: without bound.
+	// drainTimeout limits how long open connections may continue during a drain. Zero means no limit.
 	drainFor time.Duration
 }
 
-// scene is what members are planned from.
+// planInput is the input to plan.
 type scene struct {
 	targets []target
-	// complete: the view of the targets can be acted on. Else nobody is taken out.
+	// complete is false if targets may be missing entries. In that case, unlisted targets stay
+	// registered.
 	complete bool
 	outside  []MemberState
-	// before is status.targets as it was.
+	// before is the previous value of status.targets.
 	before []clusterv1.TargetStatus
-	// stopped is when each address was first seen to get no new connection, by this process; plan keeps it.
+	// stopped maps an address to the time when this process first saw it draining or deregistered.
+	// plan updates the map.
 	stopped map[string]time.Time
 	now     time.Time
 	settle  time.Duration
-	// drainFor of those that are no targets any more.
+	// drainTimeout applies to registered targets that are not in any TargetGroup.
 	drainFor time.Duration
 }
 
-// planned is what is to be done and said of members.
+// targetPlan holds the targets to register with the provider and the statuses to report.
 type planned struct {
 	want    []Member
 	targets []clusterv1.TargetStatus
-	// strangers are addresses outside that are no targets, and never were.
+	// unexpected lists addresses that were added directly at the provider.
 	strangers []string
-	// again: something is under way.
+	// inProgress is true if some target has not reached its desired state.
 	again bool
 }
 
-// plan decides who is to be outside, and what state each is in. A state is of what was seen outside. One that is to leave is
-// kept as draining until nothing new has come for the time to settle, and open connections have ended or had their time.
+// plan computes the targets to register and derives their statuses from the state that the provider
+// reported. A target that is being removed stays registered as draining until Options.Settle has
+// elapsed and its connections have closed or timed out.
 func plan(s scene) planned {
 	outside := map[string]MemberState{}
 	for _, m := range s.outside {
@@ -70,22 +75,22 @@ func plan(s scene) planned {
 		status := clusterv1.TargetStatus{Name: t.Name, Address: t.Address}
 		switch {
 		case t.Address == "":
-			complete = false // its address may be one of those outside
+			complete = false // An unknown registered address could belong to this target.
 			status.State = contract.StateWaiting
 			if t.missing != nil {
 				status.Reason, status.Message = t.missing.Reason, t.missing.Message
 			}
 		case !t.Draining && known[t.Address], t.Draining && serving[t.Address]:
 			status.State, status.Reason = contract.StateWaiting, contract.ReasonAddressShared
-			status.Message = "Another target has the same address, and serves: remove one."
+			status.Message = "Another target already uses this address. Remove one of them."
 			if t.Draining {
 				status.State = contract.StateRemoving
 			}
 		case t.beyond && !t.Draining && !takes(outside, t.Address):
 			known[t.Address] = true
 			status.State, status.Reason = contract.StateWaiting, contract.ReasonQuotaExceeded
-			status.Message = "The Tenant may not have so many targets: remove others, or have the hub's operator raise spec.quota.targets."
-			if m, there := outside[t.Address]; there { // as it is, until it has drained
+			status.Message = "The Tenant's target quota is exceeded. Remove other targets, or ask the hub operator to raise spec.quota.targets."
+			if m, there := outside[t.Address]; there { // Let the drain finish.
 				left := p.leave(s, t.Member, m, there, t.drainFor, contract.StateRemoving, contract.StateRemoved)
 				status.State = left.State
 			}
@@ -97,7 +102,7 @@ func plan(s scene) planned {
 			p.again = p.again || status.State != contract.StateActive
 		default:
 			if known[t.Address] {
-				continue // of several that leave at one address, one is told
+				continue // Report only the first draining target for each address.
 			}
 			known[t.Address] = true
 			going, gone := contract.StateRemoving, contract.StateRemoved
@@ -114,7 +119,8 @@ func plan(s scene) planned {
 	return p
 }
 
-// others sees to what is outside, or was, and is no target.
+// removeUnlisted drains addresses that are registered or in the previous status, but not in any
+// TargetGroup.
 func (p *planned) others(s scene, outside map[string]MemberState, known map[string]bool, complete bool) {
 	names := map[string]string{}
 	for _, t := range s.before {
@@ -131,7 +137,7 @@ func (p *planned) others(s scene, outside map[string]MemberState, known map[stri
 	for _, a := range slices.Sorted(maps.Keys(left)) {
 		m, there := outside[a]
 		if !complete {
-			if there { // as it is
+			if there { // Keep the target registered in its current state.
 				p.want = append(p.want, Member{Name: left[a], Address: a, Weight: 1, Draining: m.Health == MemberDraining})
 			}
 			continue
@@ -142,7 +148,7 @@ func (p *planned) others(s scene, outside map[string]MemberState, known map[stri
 		}
 		if left[a] == a {
 			status.Reason = contract.ReasonNotATarget
-			status.Message = "It was added outside, and is no target: it is removed. Add targets in the hub."
+			status.Message = "This target was added directly at the provider and is being removed. Add targets through a TargetGroup instead."
 		}
 		if status.State != contract.StateRemoved {
 			p.targets = append(p.targets, status)
@@ -152,7 +158,7 @@ func (p *planned) others(s scene, outside map[string]MemberState, known map[stri
 	}
 }
 
-// leave takes a member out by steps, and says where that stands.
+// drain advances the removal of a target and returns its status.
 func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor time.Duration, going, gone string) clusterv1.TargetStatus {
 	status := clusterv1.TargetStatus{Name: m.Name, Address: m.Address, State: going}
 	m.Draining = true
@@ -164,7 +170,7 @@ func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor
 	if !there && slices.ContainsFunc(s.before, func(b clusterv1.TargetStatus) bool {
 		return b.Name == m.Name && b.Address == m.Address && b.State == gone
 	}) {
-		status.State = gone // as an earlier process saw
+		status.State = gone // Trust the previous status, which survives controller restarts.
 		return status
 	}
 	since, seen := s.stopped[m.Address]
@@ -179,7 +185,7 @@ func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor
 		return status
 	}
 	p.again = true
-	status.Reason, status.Message = contract.ReasonSettling, "New connections have stopped: it is waited until that holds everywhere, and open ones have ended."
+	status.Reason, status.Message = contract.ReasonSettling, "Waiting for the drain to take full effect and for open connections to close."
 	ended := now.Connections != nil && *now.Connections == 0 || drainFor > 0 && passed >= drainFor || now.Connections == nil && drainFor == 0
 	if there && !(settled && ended) {
 		p.want = append(p.want, m)
@@ -187,7 +193,7 @@ func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor
 	return status
 }
 
-// takes says whether a member is outside, and not on its way out.
+// isServing reports whether address is registered and not draining.
 func takes(outside map[string]MemberState, address string) bool {
 	m, there := outside[address]
 	return there && m.Health != MemberDraining
@@ -203,7 +209,7 @@ func stateOf(h MemberPhase) string {
 	return contract.StateAdding
 }
 
-// differ says whether members outside aren't those that are wanted.
+// targetsDiffer reports whether the registered addresses or their drain states differ from want.
 func differ(want []Member, outside []MemberState) bool {
 	draining := map[string]bool{}
 	for _, m := range outside {

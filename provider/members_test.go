@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// outsideWorld is a load balancer that applies what it is told when it likes, in steps that a test chooses.
+// fakeLoadBalancer applies target changes one at a time, under the control of the test.
 type outsideWorld struct {
 	told    []Member
 	members map[string]MemberPhase
@@ -30,7 +30,7 @@ func (w *outsideWorld) seen(counts bool) []MemberState {
 	return out
 }
 
-// apply has one member be as told.
+// apply applies the pending change for address a.
 func (w *outsideWorld) apply(a string) {
 	i := slices.IndexFunc(w.told, func(m Member) bool { return m.Address == a })
 	switch {
@@ -44,9 +44,9 @@ func (w *outsideWorld) apply(a string) {
 	}
 }
 
-// Whatever happens in whatever order: nobody is called removed or disabled who is outside still, or was seen to take new
-// connections within the time to settle; nobody's open connections are cut before their time; and all comes to rest with
-// the targets outside, and no others.
+// For any order of events, a target must not be reported as removed or disabled while it is
+// registered or within the settle time. Open connections must survive until the drain timeout, and
+// the registered targets must converge to the desired ones.
 func TestMembersAreRemovedOnlyWhenSeenToBe(t *testing.T) {
 	const settle, drain = 10 * time.Second, time.Minute
 	rapid.Check(t, func(t *rapid.T) {
@@ -72,19 +72,19 @@ func TestMembersAreRemovedOnlyWhenSeenToBe(t *testing.T) {
 					continue
 				}
 				if phase, there := w.members[s.Address]; there {
-					t.Fatalf("%s is called %s, and is %s outside", s.Address, s.State, phase)
+					t.Fatalf("%s is reported as %s, but is %s at the provider", s.Address, s.State, phase)
 				}
 				if last, ok := lastNew[s.Address]; ok && now.Sub(last) < settle {
-					t.Fatalf("%s is called %s %s after it may have got a new connection", s.Address, s.State, now.Sub(last))
+					t.Fatalf("%s is reported as %s only %s after it was last active", s.Address, s.State, now.Sub(last))
 				}
 			}
 			for a, phase := range w.members {
 				wanted := slices.ContainsFunc(p.want, func(m Member) bool { return m.Address == a })
 				if !wanted && (phase != MemberDraining || now.Sub(stopped[a]) < settle) {
-					t.Fatalf("%s is taken out, and is %s", a, phase)
+					t.Fatalf("%s was deregistered too early, while %s", a, phase)
 				}
 				if !wanted && w.open[a] > 0 && now.Sub(stopped[a]) < drain {
-					t.Fatalf("%s is taken out with %d open connections", a, w.open[a])
+					t.Fatalf("%s was deregistered with %d open connections", a, w.open[a])
 				}
 			}
 			w.told, before = p.want, p.targets
@@ -92,7 +92,7 @@ func TestMembersAreRemovedOnlyWhenSeenToBe(t *testing.T) {
 		}
 		for range 150 {
 			a := rapid.SampledFrom(addresses).Draw(t, "address")
-			switch rapid.IntRange(0, 9).Draw(t, "what") { // small ones come more often
+			switch rapid.IntRange(0, 9).Draw(t, "what") { // rapid favors small values.
 			case 4:
 				targets[a] = target{Member: Member{Name: "m-" + a, Address: a, Weight: 1}, drainFor: drain}
 			case 3:
@@ -100,11 +100,11 @@ func TestMembersAreRemovedOnlyWhenSeenToBe(t *testing.T) {
 			case 5:
 				delete(targets, a)
 			case 2:
-				w.members[a] = MemberActive // somebody's hand
+				w.members[a] = MemberActive // Simulate a manual change at the provider.
 			case 7:
 				w.open[a] = rapid.Int64Range(0, 2).Draw(t, "open")
 			case 8:
-				stopped = map[string]time.Time{} // another process goes on
+				stopped = map[string]time.Time{} // Simulate a controller restart.
 			case 6:
 				now = now.Add(time.Duration(rapid.IntRange(1, 8).Draw(t, "seconds")) * time.Second)
 			default:
@@ -117,7 +117,7 @@ func TestMembersAreRemovedOnlyWhenSeenToBe(t *testing.T) {
 			}
 			step()
 		}
-		// It comes to rest once what is told is applied, and time passes.
+		// Apply all changes and advance the clock so that the plan converges.
 		var p planned
 		for range 10 {
 			for _, a := range addresses {
@@ -127,12 +127,12 @@ func TestMembersAreRemovedOnlyWhenSeenToBe(t *testing.T) {
 			p = step()
 		}
 		if p.again || differ(p.want, w.seen(counts)) {
-			t.Fatalf("it comes to no rest: %+v with %v outside", p, w.members)
+			t.Fatalf("plan did not converge: %+v with registered targets %v", p, w.members)
 		}
 		for _, a := range addresses {
 			x, ok := targets[a]
 			if _, there := w.members[a]; there != (ok && !x.Draining) {
-				t.Fatalf("outside are %v, and %s is %+v", w.members, a, x)
+				t.Fatalf("registered targets %v do not match desired target %s: %+v", w.members, a, x)
 			}
 		}
 	})
@@ -153,53 +153,53 @@ func TestPlan(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		scene scene
-		// states as name=state, and wanted as address or -address for one that drains.
+		// states holds name=state pairs. want holds addresses, prefixed with "-" if draining.
 		states, want, strangers []string
 	}{
-		"the incomplete view takes nobody out": {
+		"incomplete target list removes nothing": {
 			scene:  scene{outside: []MemberState{{Address: "10.0.0.9", Health: MemberActive}}},
 			want:   []string{"10.0.0.9"},
 			states: nil,
 		},
-		"while a target has no address, a stranger may be it": {
+		"unknown address is kept while a target has no address": {
 			scene:  scene{complete: true, targets: []target{serving("a", "")}, outside: []MemberState{{Address: "10.0.0.9", Health: MemberActive}}},
 			states: []string{"a=waiting"}, want: []string{"10.0.0.9"},
 		},
-		"a stranger drains": {
+		"unexpected target is drained": {
 			scene:  scene{complete: true, targets: []target{serving("a", "10.0.0.1")}, outside: []MemberState{{Address: "10.0.0.1", Health: MemberActive}, {Address: "10.0.0.9", Health: MemberActive}}},
 			states: []string{"a=active", "10.0.0.9=removing"}, want: []string{"10.0.0.1", "-10.0.0.9"}, strangers: []string{"10.0.0.9"},
 		},
-		"one that was a target is no stranger": {
+		"former target is not unexpected": {
 			scene: scene{complete: true, before: []clusterv1.TargetStatus{{Name: "b", Address: "10.0.0.9", State: contract.StateActive}},
 				outside: []MemberState{{Address: "10.0.0.9", Health: MemberActive}}},
 			states: []string{"b=removing"}, want: []string{"-10.0.0.9"},
 		},
-		"of two at one address one serves": {
+		"duplicate address is registered once": {
 			scene:  scene{complete: true, targets: []target{leaving("old", "10.0.0.1"), serving("new", "10.0.0.1"), serving("twin", "10.0.0.1")}, outside: []MemberState{{Address: "10.0.0.1", Health: MemberUnhealthy}}},
 			states: []string{"old=removing", "new=unhealthy", "twin=waiting"}, want: []string{"10.0.0.1"},
 		},
-		"one that never was in is removed at once where nothing settles": {
+		"unregistered target is removed immediately without settle time": {
 			scene:  scene{complete: true, targets: []target{leaving("a", "10.0.0.1")}},
 			states: []string{"a=removed"},
 		},
-		"what an earlier process saw removed stays so": {
+		"removed state survives a restart": {
 			scene: scene{complete: true, settle: time.Hour, targets: []target{leaving("a", "10.0.0.1")},
 				before: []clusterv1.TargetStatus{{Name: "a", Address: "10.0.0.1", State: contract.StateRemoved}}},
 			states: []string{"a=removed"},
 		},
-		"one beyond the quota is not added, and holds up nobody": {
+		"over-quota target is not added and does not block removals": {
 			scene:  scene{complete: true, targets: []target{serving("a", "10.0.0.1"), beyond(serving("b", "10.0.0.2"))}, outside: []MemberState{{Address: "10.0.0.1", Health: MemberActive}, {Address: "10.0.0.9", Health: MemberActive}}},
 			states: []string{"a=active", "b=waiting", "10.0.0.9=removing"}, want: []string{"10.0.0.1", "-10.0.0.9"}, strangers: []string{"10.0.0.9"},
 		},
-		"one beyond the quota that is in stays": {
+		"registered over-quota target stays": {
 			scene:  scene{complete: true, targets: []target{serving("a", "10.0.0.1"), beyond(serving("b", "10.0.0.2"))}, outside: []MemberState{{Address: "10.0.0.1", Health: MemberActive}, {Address: "10.0.0.2", Health: MemberUnhealthy}}},
 			states: []string{"a=active", "b=unhealthy"}, want: []string{"10.0.0.1", "10.0.0.2"},
 		},
-		"one beyond the quota that drains is not cut": {
+		"over-quota target finishes draining": {
 			scene:  scene{complete: true, targets: []target{beyond(serving("b", "10.0.0.2"))}, settle: time.Hour, outside: []MemberState{{Address: "10.0.0.2", Health: MemberDraining}}},
 			states: []string{"b=removing"}, want: []string{"-10.0.0.2"},
 		},
-		"one that leaves waits for none beyond the quota": {
+		"removal ignores an over-quota target with the same address": {
 			scene:  scene{complete: true, targets: []target{leaving("old", "10.0.0.1"), beyond(serving("new", "10.0.0.1"))}},
 			states: []string{"old=removed", "new=waiting"},
 		},
@@ -217,9 +217,9 @@ func TestPlan(t *testing.T) {
 				}
 				want = append(want, m.Address)
 			}
-			for what, x := range map[string][2][]string{"states": {states, tc.states}, "wanted": {want, tc.want}, "strangers": {p.strangers, tc.strangers}} {
+			for what, x := range map[string][2][]string{"states": {states, tc.states}, "wanted": {want, tc.want}, "unexpected": {p.strangers, tc.strangers}} {
 				if fmt.Sprint(x[0]) != fmt.Sprint(x[1]) {
-					t.Errorf("%s are %v, not %v", what, x[0], x[1])
+					t.Errorf("%s = %v, want %v", what, x[0], x[1])
 				}
 			}
 		})

@@ -11,136 +11,147 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Object is a provider's kind: a type generated as usual, which embeds contract.Spec and contract.Status.
+// Object is a provider's custom resource. Its spec embeds contract.Spec, and its status embeds
+// contract.Status.
 type Object interface {
 	client.Object
-	// Contract returns both of the object itself, not copies.
+	// Contract returns pointers to the embedded spec and status. It must not return copies.
 	Contract() (*contract.Spec, *contract.Status)
 }
 
-// Provider manages the load balancers of one technology. Its methods are called concurrently for different objects, and one
-// at a time for the same object; each call is bounded by ctx, which ends after Options.Timeout. Each is asked again and
-// again, also for what is done already, and by a process that remembers nothing.
+// Provider manages one type of external load balancer. Its methods are called concurrently for
+// different objects and serially for the same object, with a context that expires after
+// Options.Timeout. They must be idempotent and must not rely on in-memory state from earlier calls.
 //
-// An error that isn't made by Terminal is tried again, ever more slowly.
+// Errors are retried with exponential backoff unless they come from [Terminal].
 type Provider interface {
-	// Describe reads a load balancer, and changes nothing. ErrNotFound says that it was seen to be absent, never that it
-	// couldn't be read. Where ref has no ID, the one that was made for ref.Owner is meant.
+	// Describe returns the state of a load balancer without changing it. If ref.ID is empty, it looks
+	// up the load balancer by ref.Owner. It must return ErrNotFound only if the load balancer is
+	// known not to exist, never because the lookup failed.
 	Describe(ctx context.Context, ref Ref) (State, error)
-	// Ensure makes the load balancer be there and be as wanted, its members left alone, and returns it as it is then. It need not
-	// wait: State.Pending says what is under way. Where there is no ID, and none for the Owner, one is made that carries
-	// the Owner from the very request that makes it, so that a process that dies in between leaves none that nobody finds.
+	// Ensure creates or updates a load balancer, except for its targets, and returns its state. It
+	// may set State.Pending instead of waiting for provisioning.
+	//
+	// Ensure creates a load balancer only if ID is empty and none exists for Owner. The create
+	// request itself must tag it with Owner, so that a crash cannot leak it.
 	Ensure(ctx context.Context, wanted Wanted) (State, error)
-	// SetMembers makes the members be those of the list and no others. It need not wait until that holds everywhere.
+	// SetTargets replaces the targets of a load balancer. It need not wait for the change to take
+	// effect.
 	SetMembers(ctx context.Context, ref Ref, members []Member) error
-	// Delete starts the deletion, or looks how it goes; it is called until it returns ErrNotFound.
+	// Delete starts or continues the deletion. It is called until it returns ErrNotFound.
 	Delete(ctx context.Context, ref Ref) error
 }
 
-// Ref names one load balancer outside.
+// Ref identifies an external load balancer.
 type Ref struct {
-	// ID is its name in its technology; "": not known yet.
+	// ID is the identifier assigned by the provider. It is empty if not yet known.
 	ID string `json:"id,omitempty"`
-	// Owner is the UID of the object that it is made for. It is another one after the object has moved to another hub, where only the ID counts.
+	// Owner is the UID of the provider object. It changes when the object moves to another hub, so ID
+	// takes precedence.
 	Owner string `json:"owner"`
-	// Object is that object, for the fields that only this provider knows. It is a copy.
+	// Object is a copy of the provider object, for access to provider-specific fields.
 	Object Object `json:"-"`
-	// Credentials to use; zero: the provider's own.
+	// Credentials holds the credentials for the call. The zero value selects the provider's defaults.
 	Credentials Credentials `json:"-"`
 }
 
-// Wanted is a load balancer as it should be. Fields that Options.Supports doesn't name are never set.
+// Desired is the desired state of a load balancer. Optional features are set only if they are
+// enabled in Options.Supports.
 type Wanted struct {
 	Ref
-	// Name is for people: namespace/name of the object.
+	// Name is the namespace/name of the provider object, for display.
 	Name string `json:"name"`
-	// Endpoint that clients use. Its host is an address to listen at, or a name that somebody points at what the provider
-	// chooses; empty: the provider chooses. Its port is one of Ports.
+	// Endpoint is the host and port that clients use. If the host is an IP address, the load balancer
+	// must listen on it. If it is empty or a DNS name, the provider chooses the address, and the user
+	// manages the DNS record. The port is one of Ports.
 	Endpoint clusterv1.Endpoint `json:"endpoint,omitzero"`
 	Ports    []clusterv1.Port   `json:"ports"`
-	// HealthCheck of members: the LoadBalancer's, else its class's, else HTTPS /readyz of a control plane's Machines, whose certificate nobody
-	// knows. Nil: a connection to the port that traffic goes to.
+	// HealthCheck comes from the LoadBalancer or its class. For control plane Machines it defaults to
+	// HTTPS on /readyz without certificate verification. Nil means a connection check on the target
+	// port.
 	HealthCheck    *clusterv1.HealthCheck `json:"healthCheck,omitempty"`
 	SourceRanges   []string               `json:"sourceRanges,omitempty"`
 	ClientAffinity bool                   `json:"clientAffinity,omitempty"`
 	ProxyProtocol  string                 `json:"proxyProtocol,omitempty"`
 }
 
-// Member is a host that traffic goes to, at each port's targetPort.
+// Target is a host that receives traffic on each port's targetPort.
 type Member struct {
-	// Name is for people.
+	// Name is for display only.
 	Name string `json:"name"`
-	// Address is an IP address, or a DNS name where Options.Supports has Names. No two members share one.
+	// Address is an IP address, or a DNS name if Supports.Names is true. It is unique within a load
+	// balancer.
 	Address string `json:"address"`
 	Zone    string `json:"zone,omitempty"`
 	Weight  int32  `json:"weight"`
-	// Draining: no new connection; open ones run on.
+	// Draining stops new connections to the target. Open connections continue.
 	Draining bool `json:"draining,omitempty"`
 }
 
-// State is a load balancer as it was found.
+// State is the observed state of a load balancer.
 type State struct {
-	// ID names it from now on, for good; never empty.
+	// ID is the permanent identifier of the load balancer. It must not be empty.
 	ID string `json:"id"`
-	// Endpoint where it listens; empty: not known yet.
+	// Endpoint is the host and port that the load balancer listens on. It is empty if not yet known.
 	Endpoint clusterv1.Endpoint `json:"endpoint,omitzero"`
-	// Pending says what it waits for outside until it can take traffic; "": nothing.
+	// Pending explains why the load balancer cannot accept traffic yet. It is empty once it can.
 	Pending string        `json:"pending,omitempty"`
 	Members []MemberState `json:"members,omitempty"`
-	// Drift is what isn't as it was last ensured, a sentence each; members don't count.
+	// Drift has one sentence for each setting, other than targets, that changed since the last
+	// Ensure.
 	Drift []string `json:"drift,omitempty"`
 }
 
-// MemberState is a member as it was found, whoever added it.
+// TargetState is the observed state of a registered target, which Fairlead may not have added.
 type MemberState struct {
 	Address string      `json:"address"`
 	Health  MemberPhase `json:"health"`
-	// Connections that are open; nil: the technology doesn't tell.
+	// Connections is the number of open connections, or nil if the provider cannot count them.
 	Connections *int64 `json:"connections,omitempty"`
 }
 
-// MemberPhase is what becomes of connections to a member.
+// TargetHealth indicates whether a target receives new connections.
 type MemberPhase string
 
-// Phases of a member.
+// Values of TargetHealth.
 const (
-	MemberAdding    MemberPhase = "Adding"    // it will get some
-	MemberActive    MemberPhase = "Active"    // it gets new ones
-	MemberUnhealthy MemberPhase = "Unhealthy" // it gets none while it fails its check
-	MemberDraining  MemberPhase = "Draining"  // it gets no new one; Options.Settle says how surely
+	MemberAdding    MemberPhase = "Adding"    // Registration is in progress.
+	MemberActive    MemberPhase = "Active"    // The target receives new connections.
+	MemberUnhealthy MemberPhase = "Unhealthy" // The target fails its health check and gets no new connections.
+	MemberDraining  MemberPhase = "Draining"  // New connections stop within Options.Settle.
 )
 
-// ErrNotFound says that a load balancer is truly absent.
-var ErrNotFound = errors.New("the load balancer is not there")
+// ErrNotFound indicates that a load balancer is known not to exist.
+var ErrNotFound = errors.New("load balancer not found")
 
-// refusal is an error that repeating won't mend.
 type refusal struct{ error }
 
 func (r refusal) Unwrap() error { return r.error }
 
-// Terminal is an error that repeating won't mend: a field that can't be honoured, a quota, missing rights. It is tried again
-// when an object changes, and at each Options.Resync. The message should name cause and fix.
+// Terminal formats an error that retrying will not fix, such as an invalid field, an exceeded quota
+// or a missing permission. The controller retries only when an object changes and at each
+// Options.Resync. The message should state the cause and the fix.
 func Terminal(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
 
-// IsTerminal says whether err was made by Terminal, or wraps one that was.
+// IsTerminal reports whether err is or wraps an error from Terminal.
 func IsTerminal(err error) bool {
 	var r refusal
 	return errors.As(err, &r)
 }
 
-// Supports says which fields a technology honours. What a LoadBalancer asks beyond them is refused before anything is made
-// or changed outside: nothing is ignored silently.
+// Supports lists the optional features that a provider implements. If a LoadBalancer requests any
+// other feature, the controller reports NotSupported and does not call Ensure.
 type Supports struct {
 	UDP, SCTP, HealthCheck, SourceRanges, ClientAffinity, ProxyProtocol bool
-	// Names: members may be known by a DNS name alone.
+	// Names is true if the provider accepts DNS names as target addresses.
 	Names bool
 }
 
-// Defaults of Options.
+// Default values for Options.
 const (
 	DefaultTimeout = 30 * time.Second
 	DefaultPoll    = time.Second
 	DefaultResync  = time.Minute
-	// slowest is how rarely what is under way, or fails, is looked at.
+	// maxBackoff is the longest delay between retries.
 	slowest = 2 * time.Minute
 )

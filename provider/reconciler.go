@@ -30,7 +30,7 @@ type reconciler struct {
 	kind   schema.GroupVersionKind
 	list   client.ObjectList
 	client client.Client
-	// live reads from the API server itself: what decides whether anything may be done outside.
+	// live bypasses the cache, so that stale data cannot trigger changes at the provider.
 	live   client.Reader
 	kinds  meta.RESTMapper
 	events events.EventRecorder
@@ -42,23 +42,26 @@ type reconciler struct {
 	uids    map[types.NamespacedName]types.UID
 }
 
-// record is what this process remembers of an object. It only spares calls, or makes for longer waits: a process that
-// remembers nothing does the same.
+// record is the in-memory state for one object. Losing it in a restart only causes extra provider
+// calls and longer drains.
 type record struct {
-	// ensured and members are what was last wanted, and done.
+	// ensured and targets are the serialized arguments of the last successful Ensure and SetTargets
+	// calls.
 	ensured, members string
 	stopped          map[string]time.Time
-	// failed is the last attempt to change what is there, where it failed.
+	// failed describes the last update, if it failed.
 	failed attempt
-	// failures in a row, and looks in a row at something that is under way and doesn't change.
+	// failures counts consecutive failed reconciles, and idlePolls counts consecutive polls without a
+	// status change.
 	failures, quiet int
-	// host that was looked up last, when, and whether it resolved.
+	// host, lookedUp and resolves cache the last DNS lookup.
 	host     string
 	lookedUp time.Time
 	resolves bool
 }
 
-// attempt is one that failed at what key says, and isn't made again before a time, however often members are looked at.
+// failedUpdate tracks the backoff of a failed Ensure call, so that frequent target changes do not
+// cause early retries. key identifies the desired state that failed.
 type attempt struct {
 	key     string
 	problem *diag.Problem
@@ -67,7 +70,7 @@ type attempt struct {
 	again   time.Time
 }
 
-// after one more failure it says when to look again.
+// recordFailure schedules the next Ensure attempt and returns how to requeue the object.
 func (a *attempt) after(u urgency, key string, o Options) urgency {
 	if a.key != key {
 		*a = attempt{key: key}
@@ -110,12 +113,12 @@ func specOf(o client.Object) (*contract.Spec, bool) {
 func copyOf(o Object) (Object, error) {
 	c, ok := o.DeepCopyObject().(Object)
 	if !ok {
-		return nil, fmt.Errorf("the deep copy of %T is a %T: generate its deep copies anew", o, o.DeepCopyObject())
+		return nil, fmt.Errorf("DeepCopyObject of %T returned %T; regenerate the deepcopy functions", o, o.DeepCopyObject())
 	}
 	return c, nil
 }
 
-// pass is one look at one object.
+// scope holds the state of a single reconcile.
 type pass struct {
 	*reconciler
 	o   Object
@@ -123,7 +126,8 @@ type pass struct {
 	report
 }
 
-// Reconcile looks at an object, takes at most one step of each kind outside, and writes what came of it once.
+// Reconcile syncs a provider object to its external load balancer. It calls each Provider method
+// and writes the status at most once.
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o, err := copyOf(r.Kind)
 	if err != nil {
@@ -133,7 +137,7 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		r.record(req.NamespacedName, "")
 		return reconcile.Result{}, nil
 	} else if err != nil {
-		return reconcile.Result{}, fmt.Errorf("reading it: %w", err)
+		return reconcile.Result{}, fmt.Errorf("reading the provider object: %w", err)
 	}
 	p := &pass{reconciler: r, o: o, rec: r.record(req.NamespacedName, o.GetUID())}
 	after, err := p.run(ctx)
@@ -141,7 +145,7 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err == nil {
 		wrote, err = p.writeStatus(ctx)
 	}
-	if apierrors.IsConflict(err) { // somebody else wrote it meanwhile, or the cache is behind
+	if apierrors.IsConflict(err) { // The object changed concurrently, or the cache is stale.
 		return reconcile.Result{RequeueAfter: r.Poll}, nil
 	}
 	if err != nil {
@@ -150,14 +154,14 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: p.next(after, wrote)}, nil
 }
 
-// urgency is when to look again; of two the greater counts.
+// requeueMode selects when to reconcile again. Higher values take precedence.
 type urgency int
 
 const (
-	done     urgency = iota // never
-	atRest                  // at the next resync
-	underWay                // soon, and ever more slowly while nothing changes
-	failing                 // likewise, by how often it failed in a row
+	done     urgency = iota // Do not requeue.
+	atRest                  // Requeue after Options.Resync.
+	underWay                // Requeue soon, and slow down while nothing changes.
+	failing                 // Requeue with exponential backoff.
 )
 
 func (p *pass) next(u urgency, changed bool) time.Duration {
@@ -178,7 +182,8 @@ func (p *pass) next(u urgency, changed bool) time.Duration {
 	return p.Resync
 }
 
-// run does what is to be done. An error is of the hub; the provider's are in the report.
+// run performs the reconcile. It returns Kubernetes API errors, and records provider errors in the
+// report.
 func (p *pass) run(ctx context.Context) (urgency, error) {
 	all, err := p.loadBalancers(ctx, p.o)
 	if err != nil {
@@ -200,9 +205,9 @@ func (p *pass) run(ctx context.Context) (urgency, error) {
 	}
 	switch {
 	case len(all) == 0:
-		return p.fail(contract.ReasonNoLoadBalancer, "No LoadBalancer of the namespace refers to this object in spec.infrastructureRef: nothing is done outside."), nil
+		return p.fail(contract.ReasonNoLoadBalancer, "No LoadBalancer in this namespace refers to this object. Reference it in a LoadBalancer's spec.infrastructureRef."), nil
 	case len(all) > 1:
-		return p.fail(contract.ReasonSeveralLoadBalancers, fmt.Sprintf("LoadBalancers %s and %s both refer to this object: have one of them refer to another.", all[0].Name, all[1].Name)), nil
+		return p.fail(contract.ReasonSeveralLoadBalancers, fmt.Sprintf("LoadBalancers %s and %s both refer to this object. Use a separate object for each.", all[0].Name, all[1].Name)), nil
 	}
 	p.describeTargets(l)
 	wanted, problem, err := p.wanted(ctx, l, cluster)
@@ -221,8 +226,8 @@ func (p *pass) run(ctx context.Context) (urgency, error) {
 	return max(u, then), err
 }
 
-// ensure has the load balancer be there as wanted, and writes down which it is. Where only the second fails, it goes on with
-// what is there: members come and go all the same. Without a state, that is all for this time.
+// ensure creates or updates the load balancer and records its ID. If an update fails, it still
+// returns the current state so that targets can be synced. A nil state ends the reconcile.
 func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 	state, err := call(ctx, p.calls, p.o, "Describe", func(ctx context.Context) (State, error) { return p.Provider.Describe(ctx, w.Ref) })
 	found := err == nil
@@ -232,7 +237,7 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 		return nil, p.failed(ctx, err), nil
 	case !found && w.ID != "" && made == "":
 		p.absent = true
-		return nil, p.fail(contract.ReasonNotFound, fmt.Sprintf("spec.id: %s isn't there outside: mend it, or leave it out to have a load balancer made.", w.ID)), nil
+		return nil, p.fail(contract.ReasonNotFound, fmt.Sprintf("spec.id: load balancer %s does not exist at the provider. Correct the ID, or remove it to create a new load balancer.", w.ID)), nil
 	case !found && p.refused != nil:
 		p.absent, p.problem = true, p.refused
 		return nil, atRest, nil
@@ -244,7 +249,7 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 	}
 	text, err := json.Marshal(w)
 	if err != nil {
-		return nil, done, fmt.Errorf("encoding what is wanted: %w", err)
+		return nil, done, fmt.Errorf("encoding the desired state: %w", err)
 	}
 	key := fmt.Sprintf("%s of generation %d", text, p.o.GetGeneration())
 	u := done
@@ -265,7 +270,7 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 		}
 	}
 	if state.ID == "" {
-		return nil, p.failed(ctx, Terminal("the provider names no ID of what it made: that is a bug of it")), nil
+		return nil, p.failed(ctx, Terminal("provider bug: the returned load balancer has no ID")), nil
 	}
 	p.state, p.exists, p.absent = &state, true, false
 	if !found {
@@ -273,7 +278,7 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 		if again {
 			reason = contract.ReasonMadeAgain
 		}
-		p.event(corev1.EventTypeNormal, reason, "Ensure", "%s was made outside.", state.ID)
+		p.event(corev1.EventTypeNormal, reason, "Ensure", "Created external load balancer %s.", state.ID)
 	}
 	spec, _ := p.o.Contract()
 	ours := spec.ID == "" || made != ""
@@ -292,7 +297,7 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 	})
 }
 
-// members has those outside be the targets.
+// syncTargets updates the registered targets to match the selected TargetGroups.
 func (p *pass) members(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, state State) (urgency, error) {
 	spec, status := p.o.Contract()
 	p.lookUp(ctx, value(spec.Endpoint))
@@ -307,11 +312,11 @@ func (p *pass) members(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, 
 	})
 	p.groups, p.planned = selected.groups, &pl
 	for _, a := range pl.strangers {
-		p.event(corev1.EventTypeWarning, contract.ReasonNotATarget, "RemoveMember", "Member %s was added outside, and is no target: it is removed. Add targets in the hub.", a)
+		p.event(corev1.EventTypeWarning, contract.ReasonNotATarget, "RemoveMember", "Removing target %s, which was added directly at the provider. Add targets through a TargetGroup instead.", a)
 	}
 	text, err := json.Marshal(pl.want)
 	if err != nil {
-		return done, fmt.Errorf("encoding members: %w", err)
+		return done, fmt.Errorf("encoding targets: %w", err)
 	}
 	if key := string(text); differ(pl.want, state.Members) || p.rec.members != key {
 		if _, err := call(ctx, p.calls, p.o, "SetMembers", func(ctx context.Context) (struct{}, error) {
@@ -328,7 +333,7 @@ func (p *pass) members(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, 
 	return atRest, nil
 }
 
-// delete has what was made for the object be gone, and then lets the object go.
+// delete deletes the external load balancer, unless it was adopted, and then removes the finalizer.
 func (p *pass) delete(ctx context.Context, cluster *unstructured.Unstructured) (urgency, error) {
 	if !controllerutil.ContainsFinalizer(p.o, contract.Finalizer) {
 		return done, nil
@@ -336,7 +341,7 @@ func (p *pass) delete(ctx context.Context, cluster *unstructured.Unstructured) (
 	spec, _ := p.o.Contract()
 	made := p.o.GetAnnotations()[contract.MadeAnnotation]
 	if spec.ID != "" && made == "" {
-		p.event(corev1.EventTypeNormal, contract.ReasonKept, "Delete", "%s was adopted, so it is left outside.", spec.ID)
+		p.event(corev1.EventTypeNormal, contract.ReasonKept, "Delete", "External load balancer %s was not deleted because it was adopted through spec.id.", spec.ID)
 		return done, p.letGo(ctx)
 	}
 	credentials, missing, err := p.credentials(ctx, p.o, cluster)
@@ -357,12 +362,12 @@ func (p *pass) delete(ctx context.Context, cluster *unstructured.Unstructured) (
 	})
 	switch {
 	case errors.Is(err, ErrNotFound):
-		p.event(corev1.EventTypeNormal, contract.ReasonDeleted, "Delete", "Nothing is left of it outside.")
+		p.event(corev1.EventTypeNormal, contract.ReasonDeleted, "Delete", "Deleted the external load balancer.")
 		return done, p.letGo(ctx)
 	case err != nil:
 		return p.failed(ctx, err), nil
 	}
-	p.problem = &diag.Problem{Reason: contract.ReasonDeleting, Message: "It is being deleted outside."}
+	p.problem = &diag.Problem{Reason: contract.ReasonDeleting, Message: "The external load balancer is being deleted."}
 	return underWay, nil
 }
 

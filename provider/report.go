@@ -23,60 +23,60 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// lookUpAgain is how often a name is looked up.
+// dnsLookupInterval is the minimum time between DNS lookups of the endpoint's host.
 const lookUpAgain = 30 * time.Second
 
-// maxObserved is how many TargetGroups a status has room for.
+// maxObserved is the maximum length of status.observed.targetGroups.
 const maxObserved = 1000
 
-// report is what a pass has learnt. What it hasn't learnt stays as it was in the object's status.
+// report collects the results of a reconcile. Unset fields leave the corresponding status
+// unchanged.
 type report struct {
 	paused string
-	// problem is why the pass couldn't go on.
+	// problem explains why the reconcile could not complete.
 	problem *diag.Problem
-	// exists and absent: the load balancer was seen to be there, or not to be.
+	// exists and absent are both false if it is unknown whether the load balancer exists.
 	exists, absent bool
 	state          *State
-	// differs and refused are why what is there isn't made as it should be; its members are seen to all the same.
+	// endpointMismatch and rejected explain why the spec was not applied. Targets are still synced.
 	differs, refused *diag.Problem
 	planned          *planned
-	// groups are the TargetGroups that planned is of.
-	groups   []contract.ObservedTargetGroup
-	resolves *bool
-	// targetKind and targetSelector of status.
+	// groups lists the TargetGroups that the plan was computed from.
+	groups                     []contract.ObservedTargetGroup
+	resolves                   *bool
 	targetKind, targetSelector string
-	// gone: the object may be no more.
+	// finalized is true once the finalizer is removed, after which the object may no longer exist.
 	gone bool
 }
 
-// fail ends a pass that can't go on until something changes.
+// fail records a problem that persists until the configuration changes.
 func (r *report) fail(reason, message string) urgency {
 	r.problem = &diag.Problem{Reason: reason, Message: message}
 	return atRest
 }
 
-// failed ends a pass in which the provider failed, and says when to try again.
+// handleProviderError records a failed Provider call and returns how to requeue the object.
 func (p *pass) failed(ctx context.Context, err error) urgency {
 	var s *silent
 	var x *panicked
 	log := p.log.WithValues("namespace", p.o.GetNamespace(), "name", p.o.GetName())
 	u := failing
-	reason, advice := contract.ReasonProviderError, "it is tried again"
+	reason, advice := contract.ReasonProviderError, "retrying"
 	switch {
-	case ctx.Err() != nil: // this process ends
+	case ctx.Err() != nil: // The controller is shutting down.
 		return done
 	case errors.As(err, &s):
-		reason, advice, u = contract.ReasonProviderSilent, "it is waited for, and other objects are seen to", atRest
+		reason, advice, u = contract.ReasonProviderSilent, "waiting for the call to return", atRest
 	case errors.Is(err, context.DeadlineExceeded):
 		reason = contract.ReasonProviderSilent
 	case errors.As(err, &x):
 		reason = contract.ReasonProviderPanicked
-		log.Error(err, "the provider panicked", "stack", string(x.stack))
+		log.Error(err, "provider panicked", "stack", string(x.stack))
 	case IsTerminal(err):
-		reason, advice, u = contract.ReasonProviderRefused, "it is tried again when something changes", atRest
+		reason, advice, u = contract.ReasonProviderRefused, "retrying after the next change or resync", atRest
 	}
-	p.problem = diag.Problemf(reason, "%s: %s.", err, advice)
-	log.Info("the provider failed", "reason", reason, "error", err.Error())
+	p.problem = diag.Problemf(reason, "%s; %s.", err, advice)
+	log.Info("provider call failed", "reason", reason, "error", err.Error())
 	return u
 }
 
@@ -84,7 +84,7 @@ func (p *pass) event(kind, reason, action, format string, args ...any) {
 	p.events.Eventf(p.o, nil, kind, reason, action, format, args...)
 }
 
-// describeTargets says whom the LoadBalancer is for.
+// describeTargets computes status.targetKind and status.targetSelector.
 func (p *pass) describeTargets(l *clusterv1.LoadBalancer) {
 	kind := schema.GroupKind{Group: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"}
 	switch k := l.Spec.TargetKind; {
@@ -104,7 +104,7 @@ func (p *pass) describeTargets(l *clusterv1.LoadBalancer) {
 	p.targetSelector = s.String()
 }
 
-// lookUp finds out whether the endpoint's host resolves.
+// checkDNS records whether the endpoint's host resolves.
 func (p *pass) lookUp(ctx context.Context, e clusterv1.Endpoint) {
 	if _, err := netip.ParseAddr(e.Host); err == nil {
 		yes := true
@@ -124,8 +124,8 @@ func (p *pass) lookUp(ctx context.Context, e clusterv1.Endpoint) {
 	p.resolves = &resolves
 }
 
-// writeStatus writes what differs, and says whether anything did. It does so only if the object is still what was read: where it was read
-// from a cache that is behind, what it was before isn't known.
+// writeStatus patches the status if it changed, and reports whether it did. It uses an optimistic
+// lock because the new status builds on the previous one, which may come from a stale cache.
 func (p *pass) writeStatus(ctx context.Context) (bool, error) {
 	if p.gone {
 		return false, nil
@@ -171,7 +171,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	}
 	set := conditions.Setter(&s.Conditions, generation)
 	if r.paused != "" {
-		set(contract.ConditionPaused, metav1.ConditionTrue, contract.ReasonPaused, r.paused+" Nothing is done outside.")
+		set(contract.ConditionPaused, metav1.ConditionTrue, contract.ReasonPaused, r.paused+" The external load balancer is left unchanged.")
 		return
 	}
 	set(contract.ConditionPaused, metav1.ConditionFalse, contract.ReasonAsExpected, "")
@@ -187,7 +187,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	}
 	matches := r.mismatch()
 	switch {
-	case r.problem != nil && !r.exists: // what isn't seen is as it was
+	case r.problem != nil && !r.exists: // The load balancer was not observed, so keep the previous condition.
 	case matches != nil:
 		set(contract.ConditionMatchesConfig, metav1.ConditionFalse, matches.Reason, matches.Message)
 	case r.state != nil:
@@ -196,7 +196,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	if r.resolves != nil && *r.resolves {
 		set(contract.ConditionDNSResolvable, metav1.ConditionTrue, contract.ReasonAsExpected, "")
 	} else if r.resolves != nil {
-		set(contract.ConditionDNSResolvable, metav1.ConditionFalse, contract.ReasonNotResolvable, fmt.Sprintf("%s doesn't resolve from here: create the record.", endpoint.Host))
+		set(contract.ConditionDNSResolvable, metav1.ConditionFalse, contract.ReasonNotResolvable, fmt.Sprintf("The provider cannot resolve %s. Create a DNS record for it.", endpoint.Host))
 	}
 	switch {
 	case r.state != nil && r.state.Pending == "" && isSet(endpoint):
@@ -204,7 +204,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	case r.state != nil && r.state.Pending != "":
 		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonPending, r.state.Pending)
 	case r.state != nil:
-		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonPending, "It has no endpoint yet.")
+		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonPending, "The external load balancer has no endpoint yet.")
 	case problem != nil && (r.absent || !was(contract.ConditionReady) || !meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists)):
 		set(contract.ConditionReady, metav1.ConditionFalse, problem.Reason, problem.Message)
 	}
@@ -215,7 +215,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	}
 }
 
-// mismatch is why what is outside isn't as it should be; nil: it is, or that isn't known.
+// mismatch returns why the load balancer does not match its spec, or nil if no mismatch is known.
 func (r *report) mismatch() *diag.Problem {
 	switch {
 	case r.problem != nil:
@@ -230,23 +230,24 @@ func (r *report) mismatch() *diag.Problem {
 	return nil
 }
 
-// trouble is what is wrong; nil: nothing.
+// degraded returns the cause of the Degraded condition, or nil if there is none.
 func (r *report) trouble(matches *diag.Problem) *diag.Problem {
 	switch {
 	case matches != nil:
 		return matches
 	case r.planned == nil:
 	case len(r.groups) == 0:
-		return &diag.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup: members outside stay as they are. Mend its selector, or create a TargetGroup, without targets if there should be none."}
+		return &diag.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup, so its targets are left unchanged. Correct spec.selector or create a TargetGroup. To remove all targets, use an empty TargetGroup."}
 	case len(r.planned.targets) > 0 && !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.Reason != contract.ReasonQuotaExceeded }):
 		return &diag.Problem{Reason: contract.ReasonQuotaExceeded, Message: r.planned.targets[0].Message}
 	case !slices.ContainsFunc(r.planned.targets, func(t clusterv1.TargetStatus) bool { return t.State == contract.StateActive }):
-		return &diag.Problem{Reason: contract.ReasonNoActiveTargets, Message: "No target takes traffic: see status.targets."}
+		return &diag.Problem{Reason: contract.ReasonNoActiveTargets, Message: "No target is receiving traffic. See status.targets."}
 	}
 	return nil
 }
 
-// withSince says since when each target is in its state.
+// withSince sets the transition time of each target, keeping the previous time if its state and
+// reason are unchanged.
 func withSince(next, before []clusterv1.TargetStatus) []clusterv1.TargetStatus {
 	now := metav1.Now().Rfc3339Copy()
 	for i := range next {
@@ -261,13 +262,13 @@ func withSince(next, before []clusterv1.TargetStatus) []clusterv1.TargetStatus {
 	return next
 }
 
-// refuse says what of a wanted load balancer the technology can't do.
+// validate returns a Problem if w has no ports or uses an unsupported feature.
 func (s Supports) refuse(w Wanted, l *clusterv1.LoadBalancer) *diag.Problem {
 	no := func(field string) *diag.Problem {
-		return diag.Problemf(contract.ReasonNotSupported, "LoadBalancer %s, %s: this provider can't do that: remove it, or use another provider.", l.Name, field)
+		return diag.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s is not supported by this provider. Remove the field, or use another provider.", l.Name, field)
 	}
 	if len(w.Ports) == 0 {
-		return diag.Problemf(contract.ReasonPending, "LoadBalancer %s, spec.ports: it has no ports: add one.", l.Name)
+		return diag.Problemf(contract.ReasonPending, "LoadBalancer %s has no ports. Add one to spec.ports.", l.Name)
 	}
 	for i, p := range w.Ports {
 		field := fmt.Sprintf("spec.ports[%d]", i)

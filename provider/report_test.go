@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// An object that was read before it was made doesn't have what was made since be called unready, because the provider fails now.
+// A provider error must not mark a ready load balancer as not ready just because the cached object
+// predates its creation.
 func TestStatusIsNotWrittenFromAnOldObject(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
@@ -35,12 +36,12 @@ func TestStatusIsNotWrittenFromAnOldObject(t *testing.T) {
 	p := &pass{reconciler: &reconciler{client: c}, o: old}
 	p.problem = &diag.Problem{Reason: contract.ReasonProviderError, Message: "503"}
 	if _, err := p.writeStatus(t.Context()); !apierrors.IsConflict(err) {
-		t.Errorf("it writes, %v", err)
+		t.Errorf("writeStatus() = %v, want a conflict", err)
 	}
 	if err := c.Get(t.Context(), client.ObjectKeyFromObject(now), now); err != nil {
 		t.Fatal(err)
 	}
 	if !meta.IsStatusConditionTrue(now.Status.Conditions, contract.ConditionReady) {
-		t.Errorf("what is there is %v", now.Status.Conditions)
+		t.Errorf("conditions = %v, want Ready=True", now.Status.Conditions)
 	}
 }

@@ -33,44 +33,47 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/source"
 )
 
-// Resolver looks names up; *net.Resolver is one.
+// Resolver resolves DNS names. *net.Resolver implements it.
 type Resolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
-// Options of a provider's controller.
+// Options configures a provider's controller.
 type Options struct {
 	// Kind is an empty object of the provider's kind.
 	Kind     Object
 	Provider Provider
 	Supports Supports
-	// Settle is how long new connections may still come after the technology says that a member drains, or has left.
+	// Settle is how long a target may still receive new connections after the provider reports it as
+	// draining or removed.
 	Settle time.Duration
-	// InfraClusters are the kinds of InfraCluster of the provider's own family: where such a one is the Cluster's, its
-	// credentials are used for objects that name none. The provider needs the right to get them.
+	// InfraClusters lists the infrastructure cluster kinds to inherit credentials from when an object
+	// has no spec.credentialRef. The controller needs permission to get these kinds.
 	InfraClusters []InfraCluster
-	// Timeout of each call of the provider. Default: 30 s.
+	// Timeout limits each Provider call. It defaults to 30 seconds.
 	Timeout time.Duration
-	// Poll is how soon what is under way is looked at again; while nothing changes, ever more slowly. Default: 1 s.
+	// Poll is the initial polling interval while a change is in progress. The interval grows while
+	// nothing changes. It defaults to 1 second.
 	Poll time.Duration
-	// Resync is how often everything is compared with what is outside. Default: 1 min.
+	// Resync is the interval between periodic reconciles. It defaults to 1 minute.
 	Resync time.Duration
-	// Concurrent is how many objects are seen to at once. Default: 16.
+	// Concurrent is the maximum number of concurrent reconciles. It defaults to 16.
 	Concurrent int
-	// Resolver for the condition DNSResolvable. Default: the host's.
+	// Resolver is used for the DNSResolvable condition. It defaults to net.DefaultResolver.
 	Resolver Resolver
 }
 
-// AddToScheme adds the kinds that the controller reads. The provider's own are for its author to add.
+// AddToScheme adds the kinds that the controller reads. The caller must add the provider's kind
+// separately.
 func AddToScheme(s *runtime.Scheme) error {
 	return errors.Join(corev1.AddToScheme(s), clusterv1.AddToScheme(s), v1alpha1.AddToScheme(s))
 }
 
-// indexID is the cache's index of the provider's kind by spec.id.
+// indexID names the cache index of provider objects by spec.id.
 const indexID = "provider.fairlead.dev/id"
 
-// Setup adds the controller of a provider's kind to a manager, whose scheme has the kind and those of AddToScheme. Several
-// kinds may share a manager.
+// Setup adds a provider's controller to mgr, whose scheme must include o.Kind and the kinds from
+// AddToScheme. Several providers may share a manager.
 func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if o.Kind == nil || o.Provider == nil {
 		return errors.New("provider.Options: Kind and Provider must be set")
@@ -86,11 +89,11 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	}
 	list, err := mgr.GetScheme().New(gvk.GroupVersion().WithKind(gvk.Kind + "List"))
 	if err != nil {
-		return fmt.Errorf("provider.Options: Kind: %w; add its list to the manager's scheme", err)
+		return fmt.Errorf("provider.Options: Kind: %w; add its list type to the manager's scheme", err)
 	}
 	objects, isList := list.(client.ObjectList)
 	if !isList {
-		return fmt.Errorf("provider.Options: Kind: %T is no list of objects", list)
+		return fmt.Errorf("provider.Options: Kind: %T does not implement client.ObjectList", list)
 	}
 	back := make(chan event.GenericEvent)
 	r := &reconciler{
@@ -115,13 +118,13 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	return r.watch(mgr, back)
 }
 
-// changed lets through what its writers changed, not what became of it.
+// specOrMetadataChanged filters out status-only updates.
 var changed = predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}, predicate.LabelChangedPredicate{},
 	predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		return (e.ObjectOld.GetDeletionTimestamp() == nil) != (e.ObjectNew.GetDeletionTimestamp() == nil)
 	}})
 
-// admitted lets through what the manager says of a Tenant's quota.
+// quotaChanged accepts updates to the quota fields in a TargetGroup's status.
 var admitted = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)
@@ -139,21 +142,21 @@ func (r *reconciler) watch(mgr manager.Manager, back chan event.GenericEvent) er
 			MaxConcurrentReconciles: r.Concurrent,
 			RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](r.Poll, slowest),
 		})
-	// Where Cluster API isn't installed there are no Clusters to wait for.
+	// Watch Clusters only if Cluster API is installed.
 	if m, err := r.kinds.RESTMapping(clusterKind); err == nil {
 		c := &unstructured.Unstructured{}
 		c.SetGroupVersionKind(m.GroupVersionKind)
 		b = b.Watches(c, handler.EnqueueRequestsFromMapFunc(r.ofCluster), builder.WithPredicates(changed))
 	} else if !meta.IsNoMatchError(err) {
-		return fmt.Errorf("looking for kind %s: %w", clusterKind, err)
+		return fmt.Errorf("discovering kind %s: %w", clusterKind, err)
 	}
 	if err := b.Complete(r); err != nil {
-		return fmt.Errorf("adding the controller of %s: %w", r.kind.Kind, err)
+		return fmt.Errorf("creating the %s controller: %w", r.kind.Kind, err)
 	}
 	return nil
 }
 
-// ofLoadBalancer are the objects that implement it: the one that it refers to, and those that it owns.
+// mapLoadBalancer maps a LoadBalancer to the provider objects that it references or owns.
 func (r *reconciler) ofLoadBalancer(ctx context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)
 	if !ok {
@@ -166,11 +169,11 @@ func (r *reconciler) ofLoadBalancer(ctx context.Context, o client.Object) []reco
 	return append(out, r.where(ctx, l.Namespace, func(obj client.Object) bool { return ownedBy(obj, l.Name) })...)
 }
 
-// ofTargetGroup are the objects of the LoadBalancers that send to it.
+// mapTargetGroup maps a TargetGroup to the provider objects of the LoadBalancers that select it.
 func (r *reconciler) ofTargetGroup(ctx context.Context, o client.Object) []reconcile.Request {
 	all := &clusterv1.LoadBalancerList{}
 	if err := r.client.List(ctx, all, client.InNamespace(o.GetNamespace()), client.UnsafeDisableDeepCopy); err != nil {
-		r.log.Error(err, "listing load balancers of a target group", "namespace", o.GetNamespace())
+		r.log.Error(err, "failed to list LoadBalancers for a TargetGroup", "namespace", o.GetNamespace())
 		return nil
 	}
 	var out []reconcile.Request
@@ -182,7 +185,8 @@ func (r *reconciler) ofTargetGroup(ctx context.Context, o client.Object) []recon
 	return out
 }
 
-// ofTenant are all objects of its namespace: its quota and targetCIDRs are for all of them.
+// mapTenant maps a Tenant to all provider objects in its namespace, because its quota and
+// targetCIDRs apply to all of them.
 func (r *reconciler) ofTenant(ctx context.Context, o client.Object) []reconcile.Request {
 	t, ok := o.(*v1alpha1.Tenant)
 	if !ok {
@@ -191,16 +195,17 @@ func (r *reconciler) ofTenant(ctx context.Context, o client.Object) []reconcile.
 	return r.where(ctx, t.NamespaceName(), func(client.Object) bool { return true })
 }
 
-// ofCluster are all objects of its namespace: there are few, and Clusters change rarely.
+// mapCluster maps a Cluster to all provider objects in its namespace. This is cheap because there
+// are few of them and Clusters rarely change.
 func (r *reconciler) ofCluster(ctx context.Context, o client.Object) []reconcile.Request {
 	return r.where(ctx, o.GetNamespace(), func(client.Object) bool { return true })
 }
 
-// where lists the namespace's objects of the provider's kind that f is true of.
+// requestsMatching returns requests for the provider objects in namespace that satisfy f.
 func (r *reconciler) where(ctx context.Context, namespace string, f func(client.Object) bool) []reconcile.Request {
 	objects, err := r.objects(ctx, client.InNamespace(namespace))
 	if err != nil {
-		r.log.Error(err, "listing objects", "namespace", namespace)
+		r.log.Error(err, "failed to list provider objects", "namespace", namespace)
 		return nil
 	}
 	var out []reconcile.Request
@@ -212,11 +217,11 @@ func (r *reconciler) where(ctx context.Context, namespace string, f func(client.
 	return out
 }
 
-// objects lists those of the provider's kind.
+// listObjects lists provider objects from the cache.
 func (r *reconciler) objects(ctx context.Context, opts ...client.ListOption) ([]Object, error) {
 	list, ok := r.list.DeepCopyObject().(client.ObjectList)
 	if !ok {
-		return nil, fmt.Errorf("%T is no list", r.list)
+		return nil, fmt.Errorf("%T does not implement client.ObjectList", r.list)
 	}
 	if err := r.client.List(ctx, list, opts...); err != nil {
 		return nil, fmt.Errorf("listing objects of kind %s: %w", r.kind.Kind, err)
@@ -238,7 +243,8 @@ func request(namespace, name string) reconcile.Request {
 	return reconcile.Request{NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 }
 
-// ownedBy says whether a LoadBalancer had an object made, by a class.
+// ownedBy reports whether the named LoadBalancer is the controller owner of o, as it is for objects
+// created from a class's template.
 func ownedBy(o client.Object, loadBalancer string) bool {
 	c := metav1.GetControllerOf(o)
 	if c == nil || c.Kind != "LoadBalancer" || c.Name != loadBalancer {

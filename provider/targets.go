@@ -19,19 +19,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// selection is whom a LoadBalancer sends to.
+// selection holds the targets that a LoadBalancer selects.
 type selection struct {
 	targets []target
-	// groups are the TargetGroups that are selected, as they were read.
+	// groups identifies the selected TargetGroups and their generations.
 	groups []contract.ObservedTargetGroup
-	// drainFor is how long open connections may run on, where the target doesn't say it.
+	// drainTimeout is the default for targets that do not set their own.
 	drainFor time.Duration
 }
 
-// targets are those of a LoadBalancer. Those beyond the Tenant's quota come last.
+// selectTargets returns the targets of l. Targets that exceed the Tenant's quota come last.
 func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
 	if _, err := translate.Selector(l); err != nil {
-		return selection{}, nil // as the LoadBalancer's conditions say
+		return selection{}, nil // The manager reports the invalid selector on the LoadBalancer.
 	}
 	all := &v1alpha1.TargetGroupList{}
 	if err := r.client.List(ctx, all, client.InNamespace(l.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -78,11 +78,11 @@ func (r *reconciler) target(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 	ip, err := netip.ParseAddr(t.Address)
 	switch {
 	case t.Address == "":
-		t.missing = &diag.Problem{Reason: contract.ReasonNoAddress, Message: "It has no address of the LoadBalancer's family yet."}
+		t.missing = &diag.Problem{Reason: contract.ReasonNoAddress, Message: "The target has no address in the LoadBalancer's IP family yet."}
 	case err == nil && !admits(ip):
-		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "%s lies in none of the Tenant's targetCIDRs: the hub's operator adds its range.", ip)
+		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub operator to add its range.", ip)
 	case err != nil && !r.Supports.Names:
-		t.missing = diag.Problemf(contract.ReasonNotSupported, "It is known by the name %s alone, and the provider sends to addresses only: write an address beside it.", t.Address)
+		t.missing = diag.Problemf(contract.ReasonNotSupported, "The target has only the DNS name %s, but this provider requires an IP address. Add one to the target.", t.Address)
 	}
 	if t.missing != nil {
 		t.Address = ""
@@ -90,7 +90,8 @@ func (r *reconciler) target(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 	return t
 }
 
-// addressOf a target in the first of the families; none is said: the one that proxies would use.
+// addressOf returns the address of t in the first IP family, or its primary address if families is
+// empty.
 func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	if len(families) == 0 {
 		return t.ServedAddress()
@@ -104,8 +105,8 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	return ""
 }
 
-// drainFor is how long open connections of a LoadBalancer's targets may run on, by itself or its class; 0: without bound. A class that
-// isn't there, or may not be read, says nothing: members come and go all the same.
+// drainTimeout returns the drain timeout from l or its class. Zero means no limit. A missing or
+// forbidden class is ignored so that it does not block target updates.
 func (r *reconciler) drainFor(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if l.Spec.DrainTimeout != nil {
 		return translate.DrainTimeout(l, nil), nil
@@ -114,7 +115,8 @@ func (r *reconciler) drainFor(ctx context.Context, l *clusterv1.LoadBalancer) (t
 	return translate.DrainTimeout(l, &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &d}}), err
 }
 
-// defaults are those of a LoadBalancer's class; of none, where there is no class. False: it has one that may not be read.
+// classDefaults returns the defaults of l's class, or zero values if there is no class. The boolean
+// is false if the class cannot be read.
 func (r *reconciler) defaults(ctx context.Context, l *clusterv1.LoadBalancer) (v1alpha1.ClassDefaults, bool, error) {
 	c := &v1alpha1.LoadBalancerClass{}
 	if l.Spec.ClassName == "" {
@@ -132,7 +134,8 @@ func (r *reconciler) defaults(ctx context.Context, l *clusterv1.LoadBalancer) (v
 	return *c.Spec.Defaults, true, nil
 }
 
-// healthCheck of a LoadBalancer's targets, where the technology has any but a connection. Of one whose class may not be read only its own is known.
+// healthCheck returns the health check for l's targets. Defaults apply only if the provider
+// supports custom health checks and the controller is allowed to read the class.
 func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer, controlPlane bool) (*clusterv1.HealthCheck, error) {
 	if l.Spec.HealthCheck != nil || !r.Supports.HealthCheck {
 		return l.Spec.HealthCheck, nil

@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 )
 
-// wanted is what is to be outside; a problem: nothing may be done. What was pushed is written by then, and the finalizer.
+// prepare builds the desired state and writes the finalizer and the endpoint to the provider
+// object. If it returns a Problem, the caller must not call the provider.
 func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Wanted, *diag.Problem, error) {
 	spec, _ := p.o.Contract()
 	if problem, err := p.checkID(ctx, spec); problem != nil || err != nil {
@@ -62,7 +63,7 @@ func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *u
 			spec.Endpoint = way.push
 		}
 		if spec.ID == "" {
-			spec.ID = made // whoever applied the object without it doesn't mean to lose it
+			spec.ID = made // Restore the ID if the object was reapplied without it.
 		}
 		remember(o, w.Credentials)
 	}); err != nil {
@@ -72,18 +73,18 @@ func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *u
 	return w, nil, err
 }
 
-// ref names what is outside, for a provider.
 func (p *pass) ref(c Credentials) (Ref, error) {
 	o, err := copyOf(p.o)
 	spec, _ := p.o.Contract()
 	return Ref{ID: spec.ID, Owner: string(p.o.GetUID()), Object: o, Credentials: c}, err
 }
 
-// checkID says why what spec.id names may not be touched.
+// checkID returns a Problem if spec.id changed after creation or another object manages the same
+// ID.
 func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
 	made := p.o.GetAnnotations()[contract.MadeAnnotation]
 	if made != "" && spec.ID != "" && made != spec.ID {
-		return diag.Problemf(contract.ReasonIDChanged, "spec.id is %s, and %s was made for this object: put that back, or make another object to adopt the other.", spec.ID, made), nil
+		return diag.Problemf(contract.ReasonIDChanged, "spec.id was changed to %s, but this object created load balancer %s. Revert spec.id, and use a new object to adopt another load balancer.", spec.ID, made), nil
 	}
 	if spec.ID == "" {
 		return nil, nil
@@ -94,13 +95,14 @@ func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem,
 	}
 	for _, x := range same {
 		if x.GetUID() != p.o.GetUID() && older(x, p.o) {
-			return diag.Problemf(contract.ReasonIDInUse, "spec.id: %s is managed by %s/%s already: leave it to that one, or remove spec.id there.", spec.ID, x.GetNamespace(), x.GetName()), nil
+			return diag.Problemf(contract.ReasonIDInUse, "spec.id: load balancer %s is already managed by %s/%s. Remove spec.id from one of the two objects.", spec.ID, x.GetNamespace(), x.GetName()), nil
 		}
 	}
 	return nil, nil
 }
 
-// older says which of two comes first: one that is managed already, else the one that was there first; all who ask get one answer.
+// takesPrecedence reports whether a wins over b when both claim the same ID. An object with the
+// finalizer wins, then the older object, then the lower UID.
 func older(a, b Object) bool {
 	if has := controllerutil.ContainsFinalizer(a, contract.Finalizer); has != controllerutil.ContainsFinalizer(b, contract.Finalizer) {
 		return has
@@ -112,7 +114,8 @@ func older(a, b Object) bool {
 	return x.Before(&y)
 }
 
-// patch changes the object's metadata and spec, if that changes anything, and if it is still what was read.
+// patch applies change to the object's metadata and spec with an optimistic lock. It skips no-op
+// writes.
 func (p *pass) patch(ctx context.Context, change func(Object)) error {
 	next, err := copyOf(p.o)
 	if err != nil {
@@ -124,7 +127,7 @@ func (p *pass) patch(ctx context.Context, change func(Object)) error {
 		return err
 	}
 	if err := p.client.Patch(ctx, next, patch); err != nil {
-		return fmt.Errorf("writing it: %w", err)
+		return fmt.Errorf("patching the provider object: %w", err)
 	}
 	p.o = next
 	return nil
@@ -133,7 +136,7 @@ func (p *pass) patch(ctx context.Context, change func(Object)) error {
 func equalObjects(a, b Object) (bool, error) {
 	x, err := json.Marshal(a)
 	if err != nil {
-		return false, fmt.Errorf("encoding it: %w", err)
+		return false, fmt.Errorf("encoding the provider object: %w", err)
 	}
 	y, err := json.Marshal(b)
 	return string(x) == string(y), err

@@ -1,5 +1,6 @@
-// Command fks-provider manages FKSClusters and FKSControlPlanes: control planes of the Foo Kubernetes Service, which runs in this
-// process. It is an example of a Cluster API provider whose cloud has managed control planes, to start one's own from.
+// Command fks-provider is an example Cluster API provider for a cloud with managed control planes.
+// It reconciles FKSClusters and FKSControlPlanes against the Foo Kubernetes Service (FKS), a
+// simulated cloud that runs in this process.
 package main
 
 import (
@@ -21,7 +22,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics/server"
 )
 
-// options of the program.
 type options struct {
 	addresses, file, metrics string
 	port                     uint
@@ -29,11 +29,11 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.addresses, "addresses", "127.81.0.0/24", "`CIDR` of this host's addresses that control planes get where they ask for none")
-	flag.UintVar(&o.port, "port", 6443, "port of control planes that ask for none")
-	flag.StringVar(&o.file, "file", "fks.json", "`file` that holds what the service has, keys and tokens with it")
-	flag.StringVar(&o.metrics, "metrics", "0", "`address` to serve metrics at; 0: none")
-	flag.Parse() // with --kubeconfig, of controller-runtime
+	flag.StringVar(&o.addresses, "addresses", "127.81.0.0/24", "`CIDR` of local addresses to allocate to control planes that do not request an address")
+	flag.UintVar(&o.port, "port", 6443, "default port for control planes")
+	flag.StringVar(&o.file, "file", "fks.json", "`file` that stores the state of the simulated cloud, including keys and tokens")
+	flag.StringVar(&o.metrics, "metrics", "0", "`address` to serve metrics on, or 0 to disable metrics")
+	flag.Parse() // controller-runtime registers --kubeconfig.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, o); err != nil {
@@ -45,10 +45,10 @@ func main() {
 func run(ctx context.Context, o options) error {
 	prefix, err := netip.ParsePrefix(o.addresses)
 	if err != nil {
-		return fmt.Errorf("--addresses: %w; write it as 127.81.0.0/24", err)
+		return fmt.Errorf("--addresses: %w; use a CIDR such as 127.81.0.0/24", err)
 	}
 	if o.port == 0 || o.port > 65535 {
-		return fmt.Errorf("--port: %d is none: choose one from 1 to 65535", o.port)
+		return fmt.Errorf("--port: %d is not between 1 and 65535", o.port)
 	}
 	service, err := cloud.New(cloud.Options{Addresses: prefix, Port: uint16(o.port), File: o.file})
 	if err != nil {
@@ -66,7 +66,7 @@ func run(ctx context.Context, o options) error {
 	ctrl.SetLogger(logr.FromSlogHandler(slog.NewTextHandler(os.Stderr, nil)))
 	mgr, err := ctrl.NewManager(cfg, ctrl.Options{Scheme: scheme, Metrics: server.Options{BindAddress: o.metrics}})
 	if err != nil {
-		return fmt.Errorf("making a manager: %w", err)
+		return fmt.Errorf("creating the controller manager: %w", err)
 	}
 	if err := fks.Setup(mgr, fks.Options{Service: service}); err != nil {
 		return err

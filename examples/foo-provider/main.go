@@ -1,5 +1,5 @@
-// Command foo-provider manages FooLoadBalancers: load balancers for TCP that run in this process. It is an example of a
-// provider, to start one's own from.
+// Command foo-provider is an example load balancer provider. It implements FooLoadBalancers with a
+// simulated cloud whose TCP load balancers run in this process.
 package main
 
 import (
@@ -28,7 +28,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics/server"
 )
 
-// options of the program.
 type options struct {
 	addresses, metrics, serve, webhook, control string
 	delay                                       time.Duration
@@ -36,13 +35,13 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.addresses, "addresses", "127.80.0.0/24", "`CIDR` of this host's addresses that load balancers get where they ask for none")
-	flag.DurationVar(&o.delay, "apply-delay", 0, "how long a change of members takes to apply")
-	flag.StringVar(&o.metrics, "metrics", "0", "`address` to serve metrics at; 0: none")
-	flag.StringVar(&o.serve, "serve", "", "be the cloud alone, and answer at this `address` what package webhook calls; whoever reaches it may do anything")
-	flag.StringVar(&o.control, "control", "", "loopback `address` at which the cloud's delay and faults are shown and set: GET, or PUT {\"applyDelay\": \"5s\", \"faults\": {\"SetMembers\": \"halves\"}}")
-	flag.StringVar(&o.webhook, "webhook", "", "have whoever answers at this `URL` manage load balancers, instead of the cloud in this process")
-	flag.Parse() // with --kubeconfig, of controller-runtime
+	flag.StringVar(&o.addresses, "addresses", "127.80.0.0/24", "`CIDR` of local addresses to allocate to load balancers that do not request an address")
+	flag.DurationVar(&o.delay, "apply-delay", 0, "simulated delay before target changes take effect")
+	flag.StringVar(&o.metrics, "metrics", "0", "`address` to serve metrics on, or 0 to disable metrics")
+	flag.StringVar(&o.serve, "serve", "", "serve the provider webhook API on this `address`, without authentication, instead of running the controller")
+	flag.StringVar(&o.control, "control", "", "loopback `address` of the fault injection API; GET shows the settings, and PUT replaces them, for example with {\"applyDelay\": \"5s\", \"faults\": {\"SetMembers\": \"halves\"}}")
+	flag.StringVar(&o.webhook, "webhook", "", "`URL` of a provider webhook to use instead of the simulated cloud")
+	flag.Parse() // controller-runtime registers --kubeconfig.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, o); err != nil {
@@ -54,7 +53,7 @@ func main() {
 func run(ctx context.Context, o options) error {
 	prefix, err := netip.ParsePrefix(o.addresses)
 	if err != nil {
-		return fmt.Errorf("--addresses: %w; write it as 127.80.0.0/24", err)
+		return fmt.Errorf("--addresses: %w; use a CIDR such as 127.80.0.0/24", err)
 	}
 	cloud := balancer.New(balancer.Options{Addresses: prefix, ApplyDelay: o.delay})
 	defer cloud.Close()
@@ -77,11 +76,11 @@ func run(ctx context.Context, o options) error {
 	return manage(ctx, o.metrics, what)
 }
 
-// control answers at the control address until end.
+// serveControl serves the fault injection API until the returned function is called.
 func control(address string, cloud *balancer.Cloud) (end func(), err error) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil || !at.Addr().IsLoopback() {
-		return nil, fmt.Errorf("%q must be a loopback address with a port, such as 127.0.0.1:9091: whoever reaches it may break the cloud", address)
+		return nil, fmt.Errorf("%q must be a loopback address with a port, such as 127.0.0.1:9091, because the API is unauthenticated", address)
 	}
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -90,13 +89,13 @@ func control(address string, cloud *balancer.Cloud) (end func(), err error) {
 	s := &http.Server{Handler: cloud.Control(), ReadHeaderTimeout: 10 * time.Second}
 	go func() {
 		if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			slog.Error("the control address doesn't answer any more", "error", err)
+			slog.Error("fault injection server failed", "error", err)
 		}
 	}()
-	return func() { s.Close() }, nil // its error says only that connections are closed
+	return func() { s.Close() }, nil
 }
 
-// serve answers webhooks until ctx ends.
+// serve serves the provider webhook API until ctx is canceled.
 func serve(ctx context.Context, address string, cloud *balancer.Cloud) error {
 	s := &http.Server{
 		Addr:              address,
@@ -111,7 +110,7 @@ func serve(ctx context.Context, address string, cloud *balancer.Cloud) error {
 	return nil
 }
 
-// manage runs the controller until ctx ends.
+// runController runs the controller until ctx is canceled.
 func manage(ctx context.Context, metrics string, o provider.Options) error {
 	cfg, err := config.GetConfig()
 	if err != nil {
@@ -124,7 +123,7 @@ func manage(ctx context.Context, metrics string, o provider.Options) error {
 	ctrl.SetLogger(logr.FromSlogHandler(slog.NewTextHandler(os.Stderr, nil)))
 	mgr, err := ctrl.NewManager(cfg, ctrl.Options{Scheme: scheme, Metrics: server.Options{BindAddress: metrics}})
 	if err != nil {
-		return fmt.Errorf("making a manager: %w", err)
+		return fmt.Errorf("creating the controller manager: %w", err)
 	}
 	if err := provider.Setup(ctx, mgr, o); err != nil {
 		return err

@@ -1,116 +1,141 @@
 package contract
 
-// Conditions of a provider kind.
+// Condition types of a provider object.
 const (
-	// ConditionExists: the load balancer is there outside.
+	// ConditionExists: the external load balancer exists.
 	ConditionExists = "LBExists"
-	// ConditionMatchesConfig: it is as it should be.
+	// ConditionMatchesConfig: the external load balancer matches the desired configuration.
 	ConditionMatchesConfig = "LBMatchesConfig"
-	// ConditionDNSResolvable: the host of spec.endpoint is an address, or a name that resolves.
+	// ConditionDNSResolvable: the host in spec.endpoint is an IP address or a DNS name that resolves.
 	ConditionDNSResolvable = "DNSResolvable"
-	// ConditionReady: it is there and its endpoint is known, so a control plane may be built behind it; true with no member yet.
+	// ConditionReady: the load balancer exists and its endpoint is known. It does not require
+	// targets, so a control plane can be bootstrapped behind it.
 	ConditionReady = "Ready"
-	// ConditionDegraded: something is wrong that the reason names; what is outside goes on as it is.
+	// ConditionDegraded: the load balancer has the problem given in the reason. An existing load
+	// balancer keeps running.
 	ConditionDegraded = "Degraded"
-	// ConditionPaused: nothing is done outside.
+	// ConditionPaused: reconciliation is paused, and the external load balancer is left unchanged.
 	ConditionPaused = "Paused"
 )
 
-// Reasons in these conditions, and in events. Each comment says what the user does.
+// Reasons used in conditions, target statuses and events.
 const (
-	// ReasonAsExpected asks nothing of anybody.
+	// ReasonAsExpected: no action is needed.
 	ReasonAsExpected = "AsExpected"
-	// ReasonPending: wait; the message says for what.
+	// ReasonPending: the load balancer is not provisioned yet; see the message for details.
 	ReasonPending = "Pending"
-	// ReasonPaused: end the pause that the message names, once it is over.
+	// ReasonPaused: reconciliation is paused; to resume, unpause the object named in the message.
 	ReasonPaused = "Paused"
-	// ReasonNoLoadBalancer: no LoadBalancer of the namespace refers to this object; have one do so in spec.infrastructureRef.
+	// ReasonNoLoadBalancer: no LoadBalancer in the namespace refers to this object; reference it in a
+	// LoadBalancer's spec.infrastructureRef.
 	ReasonNoLoadBalancer = "NoLoadBalancer"
-	// ReasonSeveralLoadBalancers: more than one refers to it; keep one.
+	// ReasonMultipleLoadBalancers: several LoadBalancers refer to this object; use a separate object
+	// for each.
 	ReasonSeveralLoadBalancers = "SeveralLoadBalancers"
-	// ReasonEndpointNotPushed: the Cluster has an endpoint that its LoadBalancer doesn't say yet; wait, or write it there.
+	// ReasonEndpointNotPropagated: the Cluster's endpoint has not been copied to the LoadBalancer
+	// yet; wait, or set the LoadBalancer's spec.endpoint.
 	ReasonEndpointNotPushed = "EndpointNotPushed"
-	// ReasonEndpointConflict: the Cluster and its LoadBalancer name different endpoints; make them the same.
+	// ReasonEndpointConflict: the Cluster and its LoadBalancer have different endpoints; set both to
+	// the same value.
 	ReasonEndpointConflict = "EndpointConflict"
-	// ReasonEndpointDiffers: the LoadBalancer names another endpoint than the one that was made; name that one, or make it anew.
+	// ReasonEndpointMismatch: the LoadBalancer's spec.endpoint differs from that of the existing load
+	// balancer; revert it, or recreate the provider object.
 	ReasonEndpointDiffers = "EndpointDiffers"
-	// ReasonNotFound: what spec.id adopts isn't there; mend the ID, or leave it out to have one made.
+	// ReasonNotFound: the load balancer in spec.id does not exist; correct the ID, or remove it to
+	// create a new load balancer.
 	ReasonNotFound = "NotFound"
-	// ReasonIDInUse: an older object has the same spec.id; leave it to that one.
+	// ReasonIDInUse: another object already manages the load balancer in spec.id; remove the ID from
+	// one of them.
 	ReasonIDInUse = "IDInUse"
-	// ReasonIDChanged: spec.id isn't what was made for this object; put that back.
+	// ReasonIDChanged: spec.id was changed after the load balancer was created; revert it.
 	ReasonIDChanged = "IDChanged"
-	// ReasonNotSupported: the provider can't do what a field asks; remove the field, or use another provider.
+	// ReasonNotSupported: the provider does not support a requested feature; remove the field, or use
+	// another provider.
 	ReasonNotSupported = "NotSupported"
-	// ReasonRoleUnknown: the Cluster's control plane object, which may name the LoadBalancer as its own, can't be read; give the provider the
-	// right that the message names, or set the LoadBalancer's spec.role.
+	// ReasonRoleUnknown: the provider cannot read the Cluster's control plane object to determine the
+	// LoadBalancer's role; grant the permission named in the message, or set the LoadBalancer's
+	// spec.role.
 	ReasonRoleUnknown = "RoleUnknown"
-	// ReasonCredentialsNotFound: the credentials aren't there, or it can't be seen which are meant; the message says what to create, permit or mend.
+	// ReasonCredentialsNotFound: the credentials, or the reference to them, are missing or
+	// unreadable; see the message for the fix.
 	ReasonCredentialsNotFound = "CredentialsNotFound"
-	// ReasonDrift: somebody changed the load balancer outside, and it can't be put right; the message says what.
+	// ReasonDrift: the load balancer was changed directly at the provider and could not be restored;
+	// see the message for the difference.
 	ReasonDrift = "Drift"
-	// ReasonProviderError: the provider failed, and tries again.
+	// ReasonProviderError: a provider call failed and will be retried.
 	ReasonProviderError = "ProviderError"
-	// ReasonProviderRefused: the provider won't try again until something changes; the message says what is wrong.
+	// ReasonProviderRejected: the provider rejected the request; fix the cause given in the message.
 	ReasonProviderRefused = "ProviderRefused"
-	// ReasonProviderPanicked: the provider has a bug, and tries again; report it with the log.
+	// ReasonProviderPanicked: a provider call panicked and will be retried; report the bug with the
+	// provider's logs.
 	ReasonProviderPanicked = "ProviderPanicked"
-	// ReasonProviderSilent: the provider hasn't answered in time, and is waited for; see to the technology that it speaks to.
+	// ReasonProviderTimeout: a provider call timed out; check the cloud or appliance API that the
+	// provider uses.
 	ReasonProviderSilent = "ProviderSilent"
-	// ReasonNoTargetGroups: no TargetGroup is selected, so members stay as they are; mend the selector, or create a group.
+	// ReasonNoTargetGroups: no TargetGroup is selected, so targets are left unchanged; correct the
+	// selector, or create a TargetGroup.
 	ReasonNoTargetGroups = "NoTargetGroups"
-	// ReasonNoActiveTargets: no target takes traffic; see to those in status.targets.
+	// ReasonNoActiveTargets: no target is receiving traffic; check status.targets.
 	ReasonNoActiveTargets = "NoActiveTargets"
-	// ReasonNotATarget: it is outside and no target, and is removed; add targets in the hub, not outside.
+	// ReasonUnexpectedTarget: a target was added directly at the provider and is being removed; add
+	// targets through a TargetGroup instead.
 	ReasonNotATarget = "NotATarget"
-	// ReasonNoAddress: the target has no address that may be used; wait, or give it one.
+	// ReasonNoAddress: the target has no usable address; wait for one to be assigned, or add one.
 	ReasonNoAddress = "NoAddress"
-	// ReasonTargetNotAllowed: the Tenant's targetCIDRs don't hold its address; the hub's operator adds its range.
+	// ReasonTargetNotAllowed: the target's address is outside the Tenant's spec.targetCIDRs; ask the
+	// hub operator to add its range.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
-	// ReasonQuotaExceeded: the Tenant may not have so many targets; remove others, or have the hub's operator raise its spec.quota.targets.
+	// ReasonQuotaExceeded: the Tenant's target quota is exceeded; remove other targets, or ask the
+	// hub operator to raise spec.quota.targets.
 	ReasonQuotaExceeded = "QuotaExceeded"
-	// ReasonAddressShared: another target has the same address, and serves; remove one.
+	// ReasonDuplicateAddress: another target already uses the same address; remove one of them.
 	ReasonAddressShared = "AddressShared"
-	// ReasonSettling: new connections have stopped; it is waited until that holds everywhere, and open ones have ended.
+	// ReasonWaitingForDrain: the target is draining; wait for the drain to take full effect and for
+	// open connections to close.
 	ReasonSettling = "Settling"
-	// ReasonNotResolvable: the name doesn't resolve from where the provider runs; create the record.
+	// ReasonNotResolvable: the provider cannot resolve the endpoint's host; create a DNS record for
+	// it.
 	ReasonNotResolvable = "NotResolvable"
-	// ReasonDeleting: it is being deleted outside; wait.
+	// ReasonDeleting: the external load balancer is being deleted.
 	ReasonDeleting = "Deleting"
-	// ReasonKept: it was adopted, so it was left outside; delete it there if it isn't needed.
+	// ReasonRetained: the external load balancer was not deleted because it was adopted; delete it
+	// manually if it is no longer needed.
 	ReasonKept = "Kept"
-	// ReasonMade, ReasonMadeAgain and ReasonDeleted are of events, and ask nothing of anybody.
+	// ReasonCreated, ReasonRecreated and ReasonDeleted are used in informational events.
 	ReasonMade      = "Made"
 	ReasonMadeAgain = "MadeAgain"
 	ReasonDeleted   = "Deleted"
 )
 
-// States of a target, as status.targets has them.
+// Values of status.targets[].state.
 const (
-	// StateWaiting: it has no address yet that may be used.
+	// StateWaiting means that the target cannot be registered yet, for example because it has no
+	// address.
 	StateWaiting = "waiting"
-	// StateAdding: it is on its way in.
+	// StateAdding means that the target is being registered.
 	StateAdding = "adding"
-	// StateActive: it takes new connections.
+	// StateActive means that the target receives new connections.
 	StateActive = "active"
-	// StateUnhealthy: it is in, and fails its check.
+	// StateUnhealthy means that the target is registered but fails its health check.
 	StateUnhealthy = "unhealthy"
-	// StateDisabling: it is asked out by the annotation disabled, and may get new connections.
+	// StateDisabling means that the target was disabled by annotation but may still have connections.
 	StateDisabling = "disabling"
-	// StateDisabled: it gets none any more.
+	// StateDisabled means that the target is disabled and receives no connections.
 	StateDisabled = "disabled"
-	// StateRemoving: it is to leave, and may get new connections, or has open ones.
+	// StateRemoving means that the target is being removed but may still have or receive connections.
 	StateRemoving = "removing"
-	// StateRemoved: it is out, and safe to delete.
+	// StateRemoved means that the target is deregistered and safe to delete.
 	StateRemoved = "removed"
 )
 
 const (
-	// Finalizer holds a provider object until its load balancer is gone outside.
+	// Finalizer blocks the deletion of a provider object until its external load balancer is deleted.
 	Finalizer = "provider.fairlead.dev/outside"
-	// MadeAnnotation is the ID of the load balancer that was made for the object. Without it, what spec.id names was adopted.
+	// CreatedIDAnnotation holds the ID of the load balancer that the controller created. If it is
+	// absent, the load balancer in spec.id was adopted.
 	MadeAnnotation = "provider.fairlead.dev/made"
-	// CredentialsAnnotation is the reference to the InfraCluster's credentials that were used last, as JSON. It counts where the InfraCluster
-	// is gone, so that what was made is still managed, and deleted, in the account that it is in.
+	// CredentialsAnnotation holds, as JSON, the credential reference last inherited from the
+	// InfraCluster. It lets the controller manage and delete the load balancer in the same account
+	// after the InfraCluster is deleted.
 	CredentialsAnnotation = "provider.fairlead.dev/credentials"
 )

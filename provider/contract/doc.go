@@ -1,6 +1,7 @@
-// Package contract holds what every provider kind has in its spec and status: a kind of infrastructure.cluster.x-k8s.io that
-// stands for one load balancer outside, made by a controller of its own. A kind embeds Spec and Status inline, and may
-// have fields of its own beside them. It is the contract of the load balancer proposal for Cluster API.
+// Package contract defines the fields and conditions that all provider kinds share, following the
+// Cluster API load balancer proposal. A provider kind is a custom resource in
+// infrastructure.cluster.x-k8s.io that represents one external load balancer. It embeds Spec and
+// Status inline and may add its own fields.
 //
 // +kubebuilder:object:generate=true
 package contract

@@ -5,24 +5,28 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Spec is the part of a provider kind's spec that all provider kinds have.
+// Spec holds the spec fields that all provider kinds share.
 type Spec struct {
-	// Host and port that clients use. What the LoadBalancer says goes before it, and is written here before anything is made
-	// outside; where neither says anything, the provider chooses, and that is written here.
+	// endpoint is the host and port that clients use. The LoadBalancer's spec.endpoint takes
+	// precedence and is copied here before the load balancer is created. If neither is set, the
+	// provider chooses an endpoint and records it here.
 	// +optional
 	// +nullable
 	Endpoint *clusterv1.Endpoint `json:"endpoint,omitempty"`
-	// The load balancer outside, by the name that its technology gives it. Set it to adopt one that is there; it is left
-	// there when this object is deleted. Else the provider writes it as soon as it has made one.
+	// id identifies the external load balancer. Set it to adopt an existing load balancer, which is
+	// retained when this object is deleted. Otherwise the provider sets it after creation.
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	ID string `json:"id,omitempty"`
-	// Credentials to make it with. Default: those of the Cluster's infrastructure, where that is of the provider's own family; else the provider's own.
+	// credentialRef refers to the credentials for managing the load balancer. It defaults to the
+	// credentials of the Cluster's infrastructure object if the provider supports that kind, and to
+	// the provider's own credentials otherwise.
 	// +optional
 	CredentialRef *CredentialReference `json:"credentialRef,omitempty"`
 }
 
-// CredentialReference names an object with credentials: a Secret of the same namespace, or a kind that the provider knows.
+// CredentialReference refers to a Secret in the same namespace or to a provider-specific identity
+// object.
 type CredentialReference struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -36,31 +40,33 @@ type CredentialReference struct {
 	Name string `json:"name"`
 }
 
-// Status is the part of a provider kind's status that all provider kinds have.
+// Status holds the status fields that all provider kinds share.
 type Status struct {
-	// Where the load balancer outside listens, which may be what the name in spec.endpoint resolves to.
+	// endpoint is the host and port that the external load balancer listens on. If spec.endpoint is a
+	// DNS name, it should resolve to this host.
 	// +optional
 	Endpoint *clusterv1.Endpoint `json:"endpoint,omitempty"`
-	// Kind and group of the targets, such as Machine.cluster.x-k8s.io.
+	// targetKind is the kind and API group of the targets, such as Machine.cluster.x-k8s.io.
 	// +optional
 	// +kubebuilder:validation:MaxLength=317
 	TargetKind string `json:"targetKind,omitempty"`
-	// The LoadBalancer's selector, as a label selector string.
+	// targetSelector is the LoadBalancer's label selector in string form.
 	// +optional
 	// +kubebuilder:validation:MaxLength=4096
 	TargetSelector string `json:"targetSelector,omitempty"`
-	// The targets, and what is still outside of those that were, with their states.
+	// targets lists the state of each target, including former targets that are still draining.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +listType=atomic
 	Targets []clusterv1.TargetStatus `json:"targets,omitempty"`
-	// Names of the active targets.
+	// activeTargets lists the names of the targets that receive new connections.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	ActiveTargets []string `json:"activeTargets,omitempty"`
-	// What the rest of this status was made from. That a target is removed counts only where its TargetGroup was seen as it is.
+	// observed identifies the objects that this status was computed from. A target's removal is
+	// confirmed only if the current generation of its TargetGroup is listed here.
 	// +optional
 	Observed *Observed `json:"observed,omitempty"`
 	// +optional
@@ -70,9 +76,9 @@ type Status struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Observed are the objects that a provider object follows, as they were when they were followed last.
+// Observed identifies the objects that the provider last reconciled.
 type Observed struct {
-	// The TargetGroups that it selects.
+	// targetGroups lists the selected TargetGroups.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +listType=map
@@ -80,7 +86,8 @@ type Observed struct {
 	TargetGroups []ObservedTargetGroup `json:"targetGroups,omitempty"`
 }
 
-// ObservedTargetGroup is one TargetGroup of the same namespace, as its targets were followed last.
+// ObservedTargetGroup identifies the last reconciled generation of a TargetGroup in the same
+// namespace.
 type ObservedTargetGroup struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253

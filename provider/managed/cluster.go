@@ -11,23 +11,24 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Annotations of Cluster API.
+// Annotations defined by Cluster API.
 const (
-	// PausedAnnotation on a Cluster or what is its: nobody changes anything.
+	// PausedAnnotation pauses the reconciliation of a Cluster or one of its objects.
 	PausedAnnotation = clusterv1.PausedAnnotation
-	// MoveAnnotation on what is deleted from this hub alone, because another one has it now.
+	// MoveAnnotation marks an object that is being deleted only because it moved to another
+	// management cluster.
 	MoveAnnotation = clusterv1.MoveAnnotation
 )
 
-// ClusterKind is Cluster API's kind of Clusters.
+// ClusterKind is the group and kind of a Cluster API Cluster.
 var ClusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Cluster"}
 
-// Cluster is one of Cluster API, in version v1beta2 or v1beta1.
+// Cluster is a read-only view of a v1beta1 or v1beta2 Cluster API Cluster.
 type Cluster struct{ object *unstructured.Unstructured }
 
-// Of reads the Cluster that owns an object, with a reader of the API server itself: what is decided by it is done outside. nil: no
-// Cluster owns the object yet, or one that is no more, whatever has its name now. Cluster API makes a Cluster the owner of what
-// it refers to.
+// OwnerCluster returns the Cluster that owns o. It returns nil if Cluster API has not set the owner
+// reference yet, or if no Cluster with the owner's UID exists. Pass an uncached reader, so that
+// stale data cannot trigger changes in the cloud.
 func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o client.Object) (*Cluster, error) {
 	u, err := contract.Of(ctx, reader, kinds, o)
 	if u == nil {
@@ -36,17 +37,18 @@ func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o clie
 	return &Cluster{u}, nil
 }
 
-// IsOwnedBy says whether the Cluster of a name owns an object, for who maps Clusters to what is theirs.
+// IsOwnedBy reports whether the named Cluster owns o. It is useful for mapping Cluster events to
+// objects.
 func IsOwnedBy(o client.Object, cluster string) bool {
 	ref := contract.OwnerOf(o)
 	return ref != nil && ref.Name == cluster
 }
 
-// Name of the Cluster.
+// Name returns the name of the Cluster.
 func (c *Cluster) Name() string { return c.object.GetName() }
 
-// Holds says, in a sentence, why nothing may be done for an object; "": it may. The object or its Cluster is paused, or moves to
-// another hub. cluster may be nil.
+// PauseMessage returns a sentence that explains why o must not be reconciled: it or its Cluster is
+// paused or being moved to another management cluster. Otherwise it returns "". cluster may be nil.
 func Holds(o client.Object, cluster *Cluster) string {
 	if cluster == nil {
 		return contract.PauseMessage(nil, o)
@@ -54,12 +56,13 @@ func Holds(o client.Object, cluster *Cluster) string {
 	return contract.PauseMessage(cluster.object, o)
 }
 
-// InfrastructureProvisioned says that the Cluster's infrastructure is there. A Cluster without an infrastructureRef waits for none.
+// InfrastructureProvisioned reports whether the Cluster's infrastructure is provisioned. It returns
+// true if the Cluster has no infrastructureRef.
 func (c *Cluster) InfrastructureProvisioned() bool {
 	return contract.InfrastructureProvisioned(c.object)
 }
 
-// Endpoint is the Cluster's, by whomever; false: it has none yet, or not all of one.
+// Endpoint returns the Cluster's control plane endpoint, or false if the host or port is not set.
 func (c *Cluster) Endpoint() (clusterv1.Endpoint, bool) {
 	if e := contract.ValidEndpoint(c.object); e.Host != "" && e.Port != 0 {
 		return e, true

@@ -1,9 +1,7 @@
-// Package managed is for Cluster API providers whose cloud has managed control planes: what a controller of an InfraCluster or of a
-// control plane asks of the Cluster that owns its object, and how it says at which endpoint the control plane is reached.
+// Package managed has helpers for Cluster API providers whose cloud offers managed control planes.
 //
-//	owner reference ──▶ Of ──▶ Cluster ──▶ Holds, InfrastructureProvisioned, Endpoint
-//	                                                  │ as the scenario asks
-//	the cloud's endpoint ──▶ Publish ──▶ ClusterEndpoint ──▶ Cluster.spec.controlPlaneEndpoint, by Fairlead's manager
-//
-// Who waits for what, and who publishes, is in docs/providers-of-clusters.md. Nothing here writes a Cluster.
+// An infrastructure or control plane controller calls [OwnerCluster] to read its Cluster, and
+// [PauseMessage] to check whether it may proceed. The controller that creates the control plane
+// endpoint calls [Publish] to write a ClusterEndpoint, which the Fairlead manager copies to the
+// Cluster's spec.controlPlaneEndpoint. This package never modifies a Cluster.
 package managed

@@ -27,7 +27,7 @@ func clusterWith(content map[string]any) *Cluster {
 	return &Cluster{u}
 }
 
-// owned is a stand-in for a provider's object.
+// newObject returns a ConfigMap that stands in for a provider's object.
 func owned(name string) *corev1.ConfigMap {
 	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name + "-uid")}}
 }
@@ -41,12 +41,12 @@ func TestOf(t *testing.T) {
 		refs []metav1.OwnerReference
 		want bool
 	}{
-		"nobody owns it":                  {nil, false},
-		"its Cluster does":                {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, true},
-		"in another version":              {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta1", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, true},
-		"one that is no more":             {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "gone", UID: "cluster-uid"}}, false},
-		"one that had the name before":    {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "c", UID: "before"}}, false},
-		"another group's kind of Cluster": {[]metav1.OwnerReference{{APIVersion: "example.com/v1", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, false},
+		"no owner":            {nil, false},
+		"owned by Cluster":    {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, true},
+		"older API version":   {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta1", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, true},
+		"Cluster deleted":     {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "gone", UID: "cluster-uid"}}, false},
+		"Cluster recreated":   {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "c", UID: "before"}}, false},
+		"different API group": {[]metav1.OwnerReference{{APIVersion: "example.com/v1", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, false},
 	} {
 		o := owned("o")
 		o.OwnerReferences = tc.refs
@@ -63,11 +63,11 @@ func TestInfrastructureProvisioned(t *testing.T) {
 		content map[string]any
 		want    bool
 	}{
-		"there is none":              {map[string]any{}, true},
-		"not yet":                    {map[string]any{"spec": ref}, false},
-		"as v1beta2 says":            {map[string]any{"spec": ref, "status": map[string]any{"initialization": map[string]any{"infrastructureProvisioned": true}}}, true},
-		"as v1beta1 says":            {map[string]any{"spec": ref, "status": map[string]any{"infrastructureReady": true}}, true},
-		"it isn't as the API has it": {map[string]any{"spec": map[string]any{"infrastructureRef": "x"}}, false},
+		"no infrastructureRef": {map[string]any{}, true},
+		"not provisioned":      {map[string]any{"spec": ref}, false},
+		"v1beta2 status":       {map[string]any{"spec": ref, "status": map[string]any{"initialization": map[string]any{"infrastructureProvisioned": true}}}, true},
+		"v1beta1 status":       {map[string]any{"spec": ref, "status": map[string]any{"infrastructureReady": true}}, true},
+		"malformed reference":  {map[string]any{"spec": map[string]any{"infrastructureRef": "x"}}, false},
 	} {
 		if got := clusterWith(tc.content).InfrastructureProvisioned(); got != tc.want {
 			t.Errorf("%s: %v", name, got)
@@ -80,11 +80,11 @@ func TestEndpoint(t *testing.T) {
 		return clusterWith(map[string]any{"spec": map[string]any{"controlPlaneEndpoint": e}})
 	}
 	if e, ok := with(map[string]any{"host": "10.0.0.1", "port": int64(6443)}).Endpoint(); !ok || e != (clusterv1.Endpoint{Host: "10.0.0.1", Port: 6443}) {
-		t.Errorf("it is %v, %v", e, ok)
+		t.Errorf("Endpoint() = %v, %v, want 10.0.0.1:6443", e, ok)
 	}
 	for _, half := range []map[string]any{nil, {"host": "10.0.0.1"}, {"port": int64(6443)}, {"host": "10.0.0.1", "port": "6443"}, {"host": "10.0.0.1", "port": int64(70000)}} {
 		if e, ok := with(half).Endpoint(); ok {
-			t.Errorf("%v is the endpoint %v", half, e)
+			t.Errorf("Endpoint() for %v = %v, want none", half, e)
 		}
 	}
 }
@@ -98,17 +98,17 @@ func TestHolds(t *testing.T) {
 	paused := clusterWith(map[string]any{"spec": map[string]any{"paused": true}})
 	moving := clusterWith(map[string]any{"metadata": map[string]any{"annotations": map[string]any{MoveAnnotation: ""}}})
 	if why := Holds(owned("o"), clusterWith(map[string]any{})); why != "" {
-		t.Errorf("nothing holds it, and it says %q", why)
+		t.Errorf("PauseMessage() = %q, want none", why)
 	}
 	if why := Holds(owned("o"), nil); why != "" {
-		t.Errorf("without a Cluster it says %q", why)
+		t.Errorf("PauseMessage() without a Cluster = %q, want none", why)
 	}
 	for name, why := range map[string]string{
-		"its annotation": Holds(annotated(PausedAnnotation), nil), "its move": Holds(annotated(MoveAnnotation), nil),
-		"its Cluster": Holds(owned("o"), paused), "its Cluster's move": Holds(owned("o"), moving),
+		"object paused": Holds(annotated(PausedAnnotation), nil), "object moving": Holds(annotated(MoveAnnotation), nil),
+		"Cluster paused": Holds(owned("o"), paused), "Cluster moving": Holds(owned("o"), moving),
 	} {
 		if why == "" {
-			t.Errorf("%s doesn't hold it", name)
+			t.Errorf("%s: PauseMessage() is empty", name)
 		}
 	}
 }
@@ -136,7 +136,7 @@ func TestPublish(t *testing.T) {
 			t.Fatal(err)
 		}
 		if writes != want {
-			t.Errorf("%d writes, not %d", writes, want)
+			t.Errorf("got %d writes, want %d", writes, want)
 		}
 		e := &clusterv1.ClusterEndpoint{}
 		if err := c.Get(t.Context(), client.ObjectKey{Namespace: "default", Name: EndpointName("ConfigMap", owner.GetName())}, e); err != nil {
@@ -148,9 +148,9 @@ func TestPublish(t *testing.T) {
 	ref := metav1.GetControllerOf(e)
 	if e.Spec != (clusterv1.ClusterEndpointSpec{Cluster: "c", Host: "10.0.0.1", Port: 6443, Type: clusterv1.ClusterEndpointExternalControlPlane}) ||
 		e.Labels[clusterv1.ClusterNameLabel] != "c" || ref == nil || ref.UID != "o-uid" || ref.Kind != "ConfigMap" {
-		t.Errorf("it is %+v", e)
+		t.Errorf("unexpected ClusterEndpoint: %+v", e)
 	}
-	publish(owned("o"), "10.0.0.1", 0) // at rest
+	publish(owned("o"), "10.0.0.1", 0) // An unchanged endpoint causes no write.
 	e.Spec.Primary, e.Labels["mine"] = true, "yes"
 	if err := c.Update(t.Context(), e); err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestPublish(t *testing.T) {
 	restored.UID = "another"
 	e = publish(restored, "10.0.0.2", 1)
 	if ref := metav1.GetControllerOf(e); e.Spec.Host != "10.0.0.2" || !e.Spec.Primary || e.Labels["mine"] != "yes" || ref.UID != "another" {
-		t.Errorf("after a restore it is %+v", e)
+		t.Errorf("unexpected ClusterEndpoint after a restore: %+v", e)
 	}
 	theirs := &clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: EndpointName("ConfigMap", "p")}}
 	if err := c.Create(t.Context(), theirs); err != nil {
@@ -168,6 +168,6 @@ func TestPublish(t *testing.T) {
 	writes = 0
 	var taken *Taken
 	if err := Publish(t.Context(), c, owned("p"), "c", clusterv1.Endpoint{Host: "10.0.0.1", Port: 6443}); !errors.As(err, &taken) || writes != 0 {
-		t.Errorf("somebody else's is overwritten: %v, %d writes", err, writes)
+		t.Errorf("got %v and %d writes, want a NameConflictError and no writes", err, writes)
 	}
 }

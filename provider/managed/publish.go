@@ -15,27 +15,30 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// Taken says that somebody else's ClusterEndpoint has the name that an object's would have. Repeating doesn't mend that.
+// NameConflictError reports that a ClusterEndpoint with the required name exists but does not
+// belong to the publishing object. Retrying does not help.
 type Taken struct{ Namespace, Name string }
 
 func (t *Taken) Error() string {
-	return fmt.Sprintf("ClusterEndpoint %s/%s is there, and not this object's: delete it, or give it another name", t.Namespace, t.Name)
+	return fmt.Sprintf("ClusterEndpoint %s/%s exists but is not owned by this object; delete it, or recreate it under another name", t.Namespace, t.Name)
 }
 
-// EndpointName is that of the ClusterEndpoint that an object of a kind publishes.
+// EndpointName returns the name of the ClusterEndpoint for an owner with the given kind and name.
 func EndpointName(kind, name string) string { return name + "-" + strings.ToLower(kind) }
 
-// Publish says at which endpoint a Cluster's control plane is reached: it makes a ClusterEndpoint with the Cluster's label, owned by the
-// object that the endpoint came from, or has the one that there is say it. It goes with its owner, by the hub's garbage collection. c
-// is a client whose scheme has the owner's kind and Fairlead's; it writes nothing where nothing changes. Whether the endpoint
-// surfaces on the Cluster, and why not, the ClusterEndpoint's condition Surfaced says. *Taken: another object's has the name.
+// Publish creates or updates a ClusterEndpoint that holds the control plane endpoint of the named
+// Cluster. It skips no-op writes. The ClusterEndpoint is garbage collected with owner, and its
+// Surfaced condition reports whether the endpoint was copied to the Cluster.
+//
+// The scheme of c must include ClusterEndpoint and the owner's kind. Publish returns a
+// *NameConflictError if the ClusterEndpoint does not belong to owner.
 func Publish(ctx context.Context, c client.Client, owner client.Object, cluster string, e clusterv1.Endpoint) error {
 	gvk, err := apiutil.GVKForObject(owner, c.Scheme())
 	if err != nil {
-		return fmt.Errorf("the kind of the ClusterEndpoint's owner: %w", err)
+		return fmt.Errorf("determining the kind of the ClusterEndpoint's owner: %w", err)
 	}
 	ref := metav1.NewControllerRef(owner, gvk)
-	ref.BlockOwnerDeletion = nil // for which one must be allowed to write the owner's finalizers
+	ref.BlockOwnerDeletion = nil // Setting it requires permission to update the owner's finalizers.
 	wants := &clusterv1.ClusterEndpoint{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: owner.GetNamespace(), Name: EndpointName(gvk.Kind, owner.GetName()),
@@ -59,13 +62,13 @@ func Publish(ctx context.Context, c client.Client, owner client.Object, cluster 
 		return &Taken{has.Namespace, has.Name}
 	}
 	next := has.DeepCopy()
-	next.OwnerReferences = wants.OwnerReferences // after a restore, the owner has another UID
+	next.OwnerReferences = wants.OwnerReferences // The owner's UID changes after a restore from backup.
 	next.Labels = maps.Clone(has.Labels)
 	if next.Labels == nil {
 		next.Labels = map[string]string{}
 	}
 	next.Labels[clusterv1.ClusterNameLabel] = cluster
-	wants.Spec.Primary = has.Spec.Primary // people's
+	wants.Spec.Primary = has.Spec.Primary // Preserve the fields that users may set.
 	wants.Spec.Type = has.Spec.Type
 	next.Spec = wants.Spec
 	if equality.Semantic.DeepEqual(has, next) {
@@ -77,7 +80,7 @@ func Publish(ctx context.Context, c client.Client, owner client.Object, cluster 
 	return nil
 }
 
-// isOf says whether the object of a kind and a name owns a ClusterEndpoint.
+// isControlledBy reports whether the controller owner of e has the given kind and name.
 func isOf(e *clusterv1.ClusterEndpoint, kind schema.GroupKind, name string) bool {
 	ref := metav1.GetControllerOf(e)
 	if ref == nil || ref.Kind != kind.Kind || ref.Name != name {

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// quota: what the manager says of a group is written by the story, as it plays its part.
 func quota(p *play) {
 	one := int32(1)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: p.namespace}, Spec: v1alpha1.TenantSpec{
@@ -23,7 +22,7 @@ func quota(p *play) {
 	p.targetIs(o, "m1", contract.StateWaiting, contract.ReasonQuotaExceeded)
 	p.state(o, "m0", contract.StateActive)
 	p.outside(o, p.Members[0]+":Active")
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] }) // there is room now
+	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] }) // Free up quota for m1.
 	p.state(o, "m1", contract.StateActive)
 	p.outside(o, p.Members[1]+":Active")
 	none := int32(0)
@@ -32,7 +31,7 @@ func quota(p *play) {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m2", UID: "uid-2", Addresses: []string{p.Members[2]}})
 	})
 	p.targetIs(o, "m2", contract.StateWaiting, contract.ReasonQuotaExceeded)
-	p.state(o, "m1", contract.StateActive) // what is in stays
+	p.state(o, "m1", contract.StateActive) // Lowering the quota keeps registered targets.
 	two := int32(2)
 	change(p, tenant, func(t *v1alpha1.Tenant) { t.Spec.Quota.Targets = &two })
 	p.state(o, "m2", contract.StateActive)
@@ -51,7 +50,7 @@ func classDrains(p *play) {
 	l.Spec.ClassName, l.Spec.InfrastructureRef, l.Spec.DrainTimeout = class.Name, nil, nil
 	g := p.group("class", p.Members[0], p.Members[1])
 	p.create(g, l)
-	// As the manager makes it.
+	// Set the owner reference that the manager sets on objects created from a class.
 	o.SetOwnerReferences([]metav1.OwnerReference{*metav1.NewControllerRef(l, clusterv1.GroupVersion.WithKind("LoadBalancer"))})
 	p.create(o)
 	p.state(o, "m1", contract.StateActive)

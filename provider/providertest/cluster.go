@@ -14,7 +14,7 @@ var clusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "C
 
 const clusterVersion = "v1beta2"
 
-// standIn is the CRD of a kind whose objects take anything.
+// schemalessCRD returns a CRD for kind that accepts any fields.
 func standIn(kind schema.GroupVersionKind) *apiextensionsv1.CustomResourceDefinition {
 	anything, singular := true, strings.ToLower(kind.Kind)
 	return &apiextensionsv1.CustomResourceDefinition{
@@ -43,7 +43,6 @@ func newCluster(namespace, name string) cluster {
 	return cluster{u}
 }
 
-// with gives it a spec.
 func (c cluster) with(spec map[string]any) *unstructured.Unstructured {
 	c.Object["spec"] = spec
 	return c.Unstructured

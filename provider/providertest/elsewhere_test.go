@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/provider/webhook"
 )
 
-// elsewhere are options of a controller of FooLoadBalancers, whose calls somebody answers at a URL.
+// webhookOptions returns options for a FooLoadBalancer controller that calls the webhook at url.
 func elsewhere(t *testing.T, url, token string, settle time.Duration) provider.Options {
 	t.Helper()
 	o := webhook.Options{URL: url}
@@ -26,20 +26,24 @@ func elsewhere(t *testing.T, url, token string, settle time.Duration) provider.O
 	return provider.Options{Kind: &api.FooLoadBalancer{}, Provider: c, Settle: settle, Timeout: 5 * time.Second}
 }
 
-// overHTTP are the stories in which it matters what the provider itself answers.
+// webhookScenarios lists the scenarios that depend on the provider's responses.
 var overHTTP = []string{
-	"the provider chooses where nobody says anything", "what is adopted by ID is kept", "what is deleted is gone outside", "what vanished outside is made again",
-	"a result that is lost makes no second one", "a member added by hand is removed with an event", "what can't be changed holds up no member",
+	"chooses an endpoint if none is set",
+	"retains an adopted load balancer",
+	"deletes the load balancer",
+	"recreates a missing load balancer",
+	"creates no duplicate after a lost response",
+	"removes manually added targets",
+	"syncs targets after a rejected update",
 }
 
-// The suite is as good over HTTP: foo-provider passes there what may differ.
 func TestFooProviderOverHTTP(t *testing.T) {
 	t.Parallel()
 	hub, controller := newHub(t)
 	answers := webhook.Handler(&foo.Provider{Cloud: newCloud(t, hub)}, func() provider.Object { return &api.FooLoadBalancer{} })
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer key" {
-			http.Error(w, "who are you?", http.StatusUnauthorized)
+			http.Error(w, "invalid token", http.StatusUnauthorized)
 			return
 		}
 		answers.ServeHTTP(w, r)

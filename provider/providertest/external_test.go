@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// TestExternalProvider runs the suite against a webhook provider. See docs/providers.md.
+// TestExternalProvider runs the suite against the webhook provider at FAIRLEAD_PROVIDER_URL.
 func TestExternalProvider(t *testing.T) {
 	url := os.Getenv("FAIRLEAD_PROVIDER_URL")
 	if url == "" {
@@ -20,16 +20,16 @@ func TestExternalProvider(t *testing.T) {
 	at := place{members: strings.Split(os.Getenv("FAIRLEAD_PROVIDER_MEMBERS"), ",")}
 	port, err := strconv.ParseUint(os.Getenv("FAIRLEAD_PROVIDER_PORT"), 10, 16)
 	if err != nil || port == 0 || len(at.members) < 3 {
-		t.Fatalf("FAIRLEAD_PROVIDER_MEMBERS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three addresses with commas between them, and a port at which they take connections", at.members, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
+		t.Fatalf("FAIRLEAD_PROVIDER_MEMBERS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three comma-separated addresses and a port on which they accept connections", at.members, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
 	}
 	at.port = int32(port)
 	if at.first, err = netip.ParseAddrPort(os.Getenv("FAIRLEAD_PROVIDER_ENDPOINT")); err != nil {
-		t.Fatalf("FAIRLEAD_PROVIDER_ENDPOINT: %v: set the first of some thirty addresses that it may serve at, with a port, such as 192.0.2.10:7443", err)
+		t.Fatalf("FAIRLEAD_PROVIDER_ENDPOINT: %v: set the first of about 30 consecutive addresses that the provider can listen on, with a port, such as 192.0.2.10:7443", err)
 	}
 	settle := time.Second
 	if text := os.Getenv("FAIRLEAD_PROVIDER_SETTLE"); text != "" {
 		if settle, err = time.ParseDuration(text); err != nil {
-			t.Fatalf("FAIRLEAD_PROVIDER_SETTLE: %v: set how long new connections may come after a member is called draining, such as 5s", err)
+			t.Fatalf("FAIRLEAD_PROVIDER_SETTLE: %v: set how long a draining target may still receive new connections, such as 5s", err)
 		}
 	}
 	hub, controller := newHub(t)

@@ -11,7 +11,8 @@ import (
 	"fairlead.dev/fairlead/provider/contract"
 )
 
-// failing gives an object that nothing refers to yet, whose calls fail from then on.
+// createFailing creates a provider object and its LoadBalancer, and injects the fault before the
+// first provider call.
 func (p *play) failing(name string, how fault) (provider.Object, *clusterv1.LoadBalancer) {
 	p.t.Helper()
 	e := p.Endpoint()
@@ -29,7 +30,7 @@ func transient(p *play) {
 	p.faults.set(string(o.GetUID()), nil)
 	p.waitFor(o, "Ready=True", "LBExists=True")
 	p.faults.set(string(o.GetUID()), func(context.Context, string) error { return errors.New("503") })
-	p.waitFor(o, "Degraded=True/ProviderError", "Ready=True", "LBExists=True") // what is outside goes on
+	p.waitFor(o, "Degraded=True/ProviderError", "Ready=True", "LBExists=True") // An existing load balancer stays ready.
 	p.faults.set(string(o.GetUID()), nil)
 	p.waitFor(o, "Degraded=True/NoTargetGroups")
 }
@@ -38,16 +39,16 @@ func refused(p *play) {
 	start := time.Now()
 	o, _ := p.failing("refused", func(_ context.Context, method string) error {
 		if method == "Ensure" {
-			return provider.Terminal("the quota of load balancers is used up: have it raised")
+			return provider.Terminal("load balancer quota exceeded")
 		}
 		return nil
 	})
 	p.waitFor(o, "Ready=False/ProviderRefused", "Degraded=True/ProviderRefused")
 	p.made("meanwhile", p.Members[0])
-	// Once for each change, which are a few, and once for each resync.
+	// Allow a few calls for object changes, plus one per resync.
 	n, most := p.faults.count(string(o.GetUID()), "Ensure"), 5+int(time.Since(start)/p.Options.Resync)
 	if n > most {
-		p.t.Errorf("a refusal was tried %d times, and %d are enough", n, most)
+		p.t.Errorf("got %d Ensure calls after a terminal error, want at most %d", n, most)
 	}
 	p.faults.set(string(o.GetUID()), nil)
 	p.waitFor(o, "Ready=True")
@@ -58,7 +59,7 @@ func unchanged(p *play) {
 	start, before := time.Now(), p.faults.count(string(o.GetUID()), "Ensure")
 	p.faults.set(string(o.GetUID()), func(_ context.Context, method string) error {
 		if method == "Ensure" {
-			return provider.Terminal("more ports are not for sale")
+			return provider.Terminal("port limit exceeded")
 		}
 		return nil
 	})
@@ -69,7 +70,7 @@ func unchanged(p *play) {
 	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
 	p.state(o, "m1", contract.StateRemoved)
 	if n, most := p.faults.count(string(o.GetUID()), "Ensure")-before, 3+int(time.Since(start)/p.Options.Resync); n > most {
-		p.t.Errorf("a refusal was tried %d times while members changed, and %d are enough", n, most)
+		p.t.Errorf("got %d rejected Ensure calls while targets changed, want at most %d", n, most)
 	}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.ProxyProtocol = "V2" })
 	if !p.Options.Supports.ProxyProtocol {
@@ -93,13 +94,13 @@ func panics(p *play) {
 func silent(p *play) {
 	free := make(chan struct{})
 	o, _ := p.failing("silent", func(context.Context, string) error {
-		<-free // and whatever the context says
+		<-free // Ignore the context on purpose.
 		return nil
 	})
 	p.waitFor(o, "Ready=False/ProviderSilent", "LBExists=Unknown/ProviderSilent")
 	p.made("meanwhile", p.Members[0])
 	if n := p.faults.count(string(o.GetUID()), "Describe"); n != 1 {
-		p.t.Errorf("%d calls are out at once for one object", n)
+		p.t.Errorf("got %d concurrent Describe calls for one object, want 1", n)
 	}
 	p.faults.set(string(o.GetUID()), nil)
 	close(free)

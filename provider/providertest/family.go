@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// familyKind is the InfraCluster that the suite has the provider's family have, and familyField names its credentials. secretiveKind is one
-// that only the administrator may read.
+// infraClusterKind is a fake InfraCluster that the provider inherits credentials from.
+// forbiddenKind is a fake control plane that only the administrator can read.
 var (
 	familyKind    = schema.GroupVersionKind{Group: "family.providertest.fairlead.dev", Version: "v1", Kind: "StandInCluster"}
 	secretiveKind = schema.GroupVersionKind{Group: "secretive.providertest.fairlead.dev", Version: "v1", Kind: "SecretivePlane"}
@@ -26,7 +26,8 @@ var (
 
 const familyField = "identityRef"
 
-// mayReadFamily says whether everybody may get a StandInCluster.
+// setInfraClusterReadable grants or revokes the permission of all authenticated users to get the
+// fake InfraCluster.
 func (g *stage) mayReadFamily(ctx context.Context, yes bool) error {
 	name := objectMeta("", "providertest-family")
 	binding := &rbacv1.ClusterRoleBinding{
@@ -45,29 +46,28 @@ func (g *stage) mayReadFamily(ctx context.Context, yes bool) error {
 	return nil
 }
 
-// restricted says whether the controller has less rights than the administrator.
+// restricted reports whether the controller runs as a user other than the administrator.
 func (g *stage) restricted() bool { return g.ControllerConfig != g.Config }
 
-// says waits until a condition's message has a text.
+// waitForMessage waits until a condition's message contains text.
 func (p *play) says(o provider.Object, kind, text string) {
 	p.t.Helper()
-	p.wait(o, fmt.Sprintf("%s to say %q", kind, text), func() error {
+	p.wait(o, fmt.Sprintf("the message of %s to contain %q", kind, text), func() error {
 		_, status := o.Contract()
 		c := meta.FindStatusCondition(status.Conditions, kind)
 		if c == nil || !strings.Contains(c.Message, text) {
-			return fmt.Errorf("it is %+v", c)
+			return fmt.Errorf("got condition %+v", c)
 		}
 		return nil
 	})
 }
 
-// refers to an object of a kind, of the story's name.
 func refers(kind schema.GroupVersionKind, name string) map[string]any {
 	return map[string]any{"apiGroup": kind.Group, "kind": kind.Kind, "name": name}
 }
 
-// family: the credentials of the Cluster's InfraCluster are used, and while it can't be seen which those are nothing is done outside. Once
-// the Cluster is gone, what was made is deleted with the same.
+// testInheritedCredentials checks that the provider is not called until the InfraCluster's
+// credentials are available, and that deletion uses them even after the Cluster is gone.
 func family(p *play) {
 	const name = "family"
 	e := p.Endpoint()
@@ -85,14 +85,14 @@ func family(p *play) {
 	p.create(infra)
 	p.says(o, contract.ConditionReady, "Secret key")
 	if n := p.faults.count(string(o.GetUID()), "Describe"); n != 0 {
-		p.t.Errorf("the provider was called %d times, without the credentials that are meant", n)
+		p.t.Errorf("got %d Describe calls before the credentials existed, want 0", n)
 	}
 	p.create(&corev1.Secret{ObjectMeta: objectMeta(p.namespace, "key"), Data: map[string][]byte{"token": []byte("hidden")}})
 	p.state(o, "m1", contract.StateActive)
 	var used provider.Credentials
 	p.faults.read(string(o.GetUID()), func(w *owner) { used = w.first.Credentials })
 	if used.Ref == nil || *used.Ref != (contract.CredentialReference{Kind: "Secret", Name: "key"}) || string(used.Secret["token"]) != "hidden" {
-		p.t.Errorf("the provider got the credentials %+v", used)
+		p.t.Errorf("Ensure got credentials %+v, want Secret key", used)
 	}
 	if p.restricted() {
 		hidden(p, o, g)
@@ -103,11 +103,12 @@ func family(p *play) {
 	p.absent(o)
 	p.faults.read(string(o.GetUID()), func(w *owner) { used = w.last })
 	if used.Ref == nil || used.Ref.Name != "key" {
-		p.t.Errorf("it was deleted with the credentials %+v", used)
+		p.t.Errorf("Delete got credentials %+v, want Secret key", used)
 	}
 }
 
-// hidden: nobody may read the InfraCluster for a while. What is outside goes on as it is.
+// testInfraClusterForbidden checks that the load balancer is left unchanged while the controller
+// cannot read the InfraCluster.
 func hidden(p *play, o provider.Object, g *v1alpha1.TargetGroup) {
 	if err := p.mayReadFamily(p.t.Context(), false); err != nil {
 		p.t.Fatal(err)
@@ -119,7 +120,7 @@ func hidden(p *play, o provider.Object, g *v1alpha1.TargetGroup) {
 	looked(p, o)
 	p.outside(o, p.Members[0]+":Active", p.Members[1]+":Active")
 	if n := p.faults.count(string(o.GetUID()), "SetMembers"); n != before {
-		p.t.Errorf("members were told %d times, with whose credentials?", n-before)
+		p.t.Errorf("got %d SetTargets calls while the credentials were unknown, want 0", n-before)
 	}
 	if err := p.mayReadFamily(p.t.Context(), true); err != nil {
 		p.t.Fatal(err)
@@ -128,7 +129,7 @@ func hidden(p *play, o provider.Object, g *v1alpha1.TargetGroup) {
 	p.waitFor(o, "Degraded=False")
 }
 
-// looked has the controller look at an object: it writes a condition of its new generation.
+// forceReconcile bumps the generation of o and waits until the controller has observed it.
 func looked(p *play, o provider.Object) {
 	p.t.Helper()
 	change(p, o, func(o provider.Object) { contractOf(o).Endpoint.Port++ })
@@ -137,11 +138,12 @@ func looked(p *play, o provider.Object) {
 	p.waitFor(o, "Degraded=True/CredentialsNotFound")
 }
 
-// unread: the control plane object, which may name the LoadBalancer, can't be read. So the Cluster's endpoint may be the LoadBalancer's, and nothing
-// is made; what is outside already stays as it is, and follows its members.
+// testRoleUnknown covers a control plane object that the controller cannot read. The Cluster's
+// endpoint might apply to the LoadBalancer, so creation must wait. Existing load balancers still
+// get target updates.
 func unread(p *play) {
 	if !p.restricted() {
-		p.t.Skip("the controller may read everything: set Suite.ControllerConfig")
+		p.t.Skip("requires a Suite.ControllerConfig with restricted permissions")
 	}
 	const name = "unread"
 	o, l, g := p.made(name, p.Members[0], p.Members[1])
@@ -158,7 +160,7 @@ func unread(p *play) {
 	p.waitFor(another, "Ready=False/RoleUnknown")
 	p.says(another, contract.ConditionReady, `cannot get resource "secretiveplanes"`)
 	if n := p.faults.count(string(another.GetUID()), "Ensure"); n != 0 {
-		p.t.Errorf("it was made, though whose it is can't be read")
+		p.t.Errorf("Ensure was called although the LoadBalancer's role is unknown")
 	}
 	change(p, l, of)
 	p.waitFor(o, "Ready=True", "LBMatchesConfig=False/RoleUnknown", "Degraded=True/RoleUnknown")

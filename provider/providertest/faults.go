@@ -7,10 +7,10 @@ import (
 	"fairlead.dev/fairlead/provider"
 )
 
-// fault is asked before a call of a provider, by the method's name; an error is the call's.
+// fault runs before a Provider method. If it returns an error, the call fails with that error.
 type fault func(ctx context.Context, method string) error
 
-// faulty is a provider between the controller and the real one, which counts and fails as a story says, for each owner by itself.
+// faultInjector wraps a Provider to record calls and inject faults, separately for each Ref.Owner.
 type faulty struct {
 	provider.Provider
 	mu     sync.Mutex
@@ -20,16 +20,17 @@ type faulty struct {
 type owner struct {
 	calls map[string]int
 	fault fault
-	// lose has the next result of Ensure be lost, and lost is its ID.
+	// dropResult turns the next successful Ensure into an error. droppedID records the ID that it
+	// returned.
 	lose bool
 	lost string
-	// open has each member that drains be told to have an open connection.
+	// open makes Describe report one open connection for each draining target.
 	open bool
-	// wanted is what Ensure got last.
+	// lastEnsure is the argument of the latest Ensure call.
 	wanted provider.Wanted
-	// first is what Ensure got first.
+	// firstEnsure is the argument of the first Ensure call.
 	first *provider.Wanted
-	// last is what Delete got last.
+	// deleteCredentials holds the credentials of the latest Delete call.
 	last provider.Credentials
 }
 
@@ -40,14 +41,14 @@ func (f *faulty) of(name string) *owner {
 	return f.owners[name]
 }
 
-// set has calls for an owner ask a fault; nil: none any more.
+// set installs a fault for the named owner. A nil fault clears it.
 func (f *faulty) set(name string, how fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.of(name).fault = how
 }
 
-// read calls look with what is known of an owner.
+// withOwner calls fn with the state of the named owner while holding the lock.
 func (f *faulty) read(name string, look func(*owner)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,5 +1,5 @@
-// foo-provider is held to the suite here, under the rights that it is installed with, on a
-// real API server.
+// These tests run the conformance suite against foo-provider on a real API server, with the RBAC
+// permissions from its manifests.
 package providertest_test
 
 import (
@@ -39,12 +39,13 @@ func TestFooProvider(t *testing.T) {
 	}
 }
 
-// newHub is an API server with foo-provider's kinds, and the identity that it is installed with.
+// newHub starts an API server with foo-provider's manifests and returns a client configuration for
+// its ServiceAccount.
 func newHub(t *testing.T) (*kubetest.Cluster, *rest.Config) {
 	t.Helper()
 	hub := kubetest.StartCluster(t, testkit.Options{Name: "hub", Audit: true})
 	kubetest.Must(t, testkit.Create(t.Context(), hub.RESTConfig(), config.Manifests))
-	ctrl.SetLogger(logr.Discard()) // what went wrong is in conditions
+	ctrl.SetLogger(logr.Discard()) // Failures are visible in conditions.
 	return hub, hub.ConfigFor(t, "foo-provider-system", "foo-provider")
 }
 
@@ -55,16 +56,16 @@ func newCloud(t *testing.T, hub *kubetest.Cluster) *balancer.Cloud {
 	return cloud
 }
 
-// place is what a suite may use of a network.
+// network holds the addresses that the suite may use.
 type place struct {
-	// members take connections at a port.
+	// targets accept connections on port.
 	members []string
 	port    int32
-	// first is the first of the endpoints; the others have the next addresses.
+	// first is the first endpoint. Later endpoints use consecutive addresses.
 	first netip.AddrPort
 }
 
-// here is on this host.
+// localNetwork starts three targets on loopback addresses.
 func here(t *testing.T, hub *kubetest.Cluster) place {
 	t.Helper()
 	p := place{port: targetPort, first: netip.AddrPortFrom(hub.Address(101), 7443)}
@@ -74,7 +75,7 @@ func here(t *testing.T, hub *kubetest.Cluster) place {
 	return p
 }
 
-// suite is of a provider of FooLoadBalancers, wherever it is.
+// newSuite returns a Suite for an in-process or webhook FooLoadBalancer provider.
 func suite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options, at place) providertest.Suite {
 	var mu sync.Mutex
 	next := at.first.Addr()
@@ -92,7 +93,8 @@ func suite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options, a
 	}
 }
 
-// asPrinted: the proposal's own manifest is taken, and says nothing of the endpoint.
+// checkNullEndpoint checks that the CRD accepts a null host and port, as used in the Cluster API
+// load balancer proposal.
 func asPrinted(t *testing.T, hub *kubetest.Cluster) {
 	t.Helper()
 	kubetest.Must(t, api.AddToScheme(hub.API.Scheme()))
@@ -101,7 +103,7 @@ func asPrinted(t *testing.T, hub *kubetest.Cluster) {
 	o := &api.FooLoadBalancer{}
 	kubetest.Must(t, hub.API.Get(t.Context(), client.ObjectKeyFromObject(u), o))
 	if e := o.Spec.Endpoint; e != nil && *e != (clusterv1.Endpoint{}) {
-		t.Errorf("spec.endpoint is %v", e)
+		t.Errorf("spec.endpoint = %v, want it empty", e)
 	}
 	hub.Delete(t, u)
 }
@@ -118,7 +120,7 @@ spec:
     port:
 `
 
-// listen takes connections at an address until the test ends.
+// listen accepts connections on a until the test ends.
 func listen(t *testing.T, a netip.Addr) string {
 	t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(a.String(), strconv.Itoa(targetPort)))
@@ -128,7 +130,7 @@ func listen(t *testing.T, a netip.Addr) string {
 		for {
 			c, err := l.Accept()
 			if err != nil {
-				return // the test ends
+				return
 			}
 			c.Close()
 		}
@@ -136,7 +138,8 @@ func listen(t *testing.T, a netip.Addr) string {
 	return a.String()
 }
 
-// onlyItsOwn: the provider wrote objects of its kind and events, and was denied nothing.
+// checkAuditLog checks that the provider wrote only FooLoadBalancers and Events, and that no write
+// was forbidden.
 func onlyItsOwn(t *testing.T, hub *kubetest.Cluster) {
 	t.Helper()
 	all, _, err := hub.Writes(0)
@@ -148,13 +151,13 @@ func onlyItsOwn(t *testing.T, hub *kubetest.Cluster) {
 		}
 		wrote++
 		if w.StatusCode == http.StatusForbidden {
-			t.Errorf("foo-provider may not %s %s %s", w.Verb, w.Resource, w.Name)
+			t.Errorf("foo-provider was forbidden to %s %s %s", w.Verb, w.Resource, w.Name)
 		}
 		if kind, _, _ := strings.Cut(w.Resource, "/"); kind != "fooloadbalancers" && kind != "events" {
-			t.Errorf("foo-provider wrote %s %s: the security model has a provider write its own kind only", w.Resource, w.Name)
+			t.Errorf("foo-provider wrote %s %s, want only FooLoadBalancers and Events", w.Resource, w.Name)
 		}
 	}
 	if wrote == 0 {
-		t.Error("the audit log has no write of foo-provider")
+		t.Error("the audit log has no writes by foo-provider")
 	}
 }

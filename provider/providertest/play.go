@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// play is one story, in a namespace of its own.
+// fixture is the state of one scenario, which runs in its own namespace.
 type play struct {
 	*stage
 	t         *testing.T
@@ -26,7 +26,7 @@ type play struct {
 
 func (g *stage) play(t *testing.T) *play {
 	t.Helper()
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "story-"}}
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "scenario-"}}
 	if err := g.api.Create(t.Context(), ns); err != nil {
 		t.Fatal(err)
 	}
@@ -42,10 +42,10 @@ func (p *play) create(objects ...client.Object) {
 	}
 }
 
-// change writes what f changes of an object, whoever else writes it meanwhile.
+// update applies f to the latest version of o, retrying on conflicts and other errors.
 func change[T client.Object](p *play, o T, f func(T)) {
 	p.t.Helper()
-	eventually(p.t, p.Patience, "a write of "+o.GetName(), func(ctx context.Context) error {
+	eventually(p.t, p.Patience, "an update of "+o.GetName(), func(ctx context.Context) error {
 		if err := p.api.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return err
 		}
@@ -54,7 +54,8 @@ func change[T client.Object](p *play, o T, f func(T)) {
 	})
 }
 
-// object returns a new one of the provider's kind, and a LoadBalancer that refers to it, with an endpoint if there is one.
+// newObjects returns a provider object and a LoadBalancer that refers to it, without creating them.
+// e may be nil.
 func (p *play) object(name string, e *clusterv1.Endpoint) (provider.Object, *clusterv1.LoadBalancer) {
 	o := p.New()
 	o.SetNamespace(p.namespace)
@@ -72,24 +73,24 @@ func (p *play) object(name string, e *clusterv1.Endpoint) (provider.Object, *clu
 		Spec: clusterv1.LoadBalancerSpec{
 			Endpoint:          e,
 			InfrastructureRef: &clusterv1.ObjectReference{APIGroup: gvk.Group, Kind: gvk.Kind, Name: name},
-			Selector:          &metav1.LabelSelector{MatchLabels: map[string]string{"story": name}},
+			Selector:          &metav1.LabelSelector{MatchLabels: map[string]string{"scenario": name}},
 			Ports:             []clusterv1.Port{{Port: port, TargetPort: p.TargetPort, Protocol: clusterv1.ProtocolTCP}},
-			DrainTimeout:      &metav1.Duration{Duration: 2 * time.Second}, // for technologies that don't count connections
+			DrainTimeout:      &metav1.Duration{Duration: 2 * time.Second}, // Needed by providers that do not count connections.
 		},
 	}
 }
 
-// group is a TargetGroup that the LoadBalancer of a name sends to.
+// group returns a TargetGroup that the named LoadBalancer selects.
 func (p *play) group(name string, addresses ...string) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{ObjectMeta: objectMeta(p.namespace, name)}
-	g.Labels = map[string]string{"story": name}
+	g.Labels = map[string]string{"scenario": name}
 	for i, a := range addresses {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprintf("m%d", i), UID: fmt.Sprintf("uid-%d", i), Addresses: []string{a}})
 	}
 	return g
 }
 
-// made creates a load balancer with these members, and waits until it is there and they are active.
+// createReady creates a load balancer and waits until it is ready and its targets are active.
 func (p *play) made(name string, members ...string) (provider.Object, *clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
 	p.t.Helper()
 	e := p.Endpoint()
@@ -107,7 +108,7 @@ func (p *play) made(name string, members ...string) (provider.Object, *clusterv1
 	return o, l, g
 }
 
-// wait reads an object until it is right.
+// wait refreshes o until check returns nil.
 func (p *play) wait(o provider.Object, what string, right func() error) {
 	p.t.Helper()
 	eventually(p.t, p.Patience, fmt.Sprintf("%s: %s", o.GetName(), what), func(ctx context.Context) error {
@@ -118,7 +119,8 @@ func (p *play) wait(o provider.Object, what string, right func() error) {
 	})
 }
 
-// waitFor waits for conditions of an object's present generation, as Type=Status or Type=Status/Reason.
+// waitFor waits for conditions, given as Type=Status or Type=Status/Reason, at the current
+// generation of o.
 func (p *play) waitFor(o provider.Object, wants ...string) {
 	p.t.Helper()
 	p.wait(o, strings.Join(wants, ", "), func() error {
@@ -131,7 +133,8 @@ func (p *play) waitFor(o provider.Object, wants ...string) {
 	})
 }
 
-// state waits until a target is in a state; "": until it isn't there.
+// waitForTarget waits until a target has the given state, or is absent from the status if want is
+// empty.
 func (p *play) state(o provider.Object, target, want string) {
 	p.t.Helper()
 	p.wait(o, fmt.Sprintf("target %s to be %q", target, want), func() error {
@@ -147,16 +150,16 @@ func (p *play) state(o provider.Object, target, want string) {
 			active = active || a == target
 		}
 		if got != want {
-			return fmt.Errorf("it is %q of %v", got, status.Targets)
+			return fmt.Errorf("got state %q in targets %v", got, status.Targets)
 		}
 		if active != (want == "active") {
-			return fmt.Errorf("activeTargets are %v", status.ActiveTargets)
+			return fmt.Errorf("got activeTargets %v", status.ActiveTargets)
 		}
 		return nil
 	})
 }
 
-// targetIs waits until a target is in a state for a reason.
+// waitForTargetReason waits until a target has the given state and reason.
 func (p *play) targetIs(o provider.Object, target, state, reason string) {
 	p.t.Helper()
 	p.wait(o, fmt.Sprintf("target %s to be %s, %s", target, state, reason), func() error {
@@ -166,19 +169,19 @@ func (p *play) targetIs(o provider.Object, target, state, reason string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("there are %v", status.Targets)
+		return fmt.Errorf("got targets %v", status.Targets)
 	})
 }
 
-// ref of what is outside.
 func ref(o provider.Object) provider.Ref {
 	return provider.Ref{ID: contractOf(o).ID, Owner: string(o.GetUID()), Object: o}
 }
 
-// outside waits until the members outside are these, each address with its phase after a colon.
+// waitForRegistered waits until Describe returns exactly the given targets, written as
+// address:health.
 func (p *play) outside(o provider.Object, want ...string) {
 	p.t.Helper()
-	eventually(p.t, p.Patience, fmt.Sprintf("members %v outside", want), func(ctx context.Context) error {
+	eventually(p.t, p.Patience, fmt.Sprintf("targets %v at the provider", want), func(ctx context.Context) error {
 		if err := p.api.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return err
 		}
@@ -192,27 +195,27 @@ func (p *play) outside(o provider.Object, want ...string) {
 		}
 		for _, w := range want {
 			if !got[w] {
-				return fmt.Errorf("there are %v", s.Members)
+				return fmt.Errorf("got targets %v", s.Members)
 			}
 		}
 		if len(got) != len(want) {
-			return fmt.Errorf("there are %v", s.Members)
+			return fmt.Errorf("got targets %v", s.Members)
 		}
 		return nil
 	})
 }
 
-// absent waits until there is nothing outside, and no object.
+// waitForDeletion waits until both o and its external load balancer are deleted.
 func (p *play) absent(o provider.Object) {
 	p.t.Helper()
 	was := ref(o)
-	eventually(p.t, p.Patience, o.GetName()+" to be gone", func(ctx context.Context) error {
+	eventually(p.t, p.Patience, o.GetName()+" to be deleted", func(ctx context.Context) error {
 		if err := isGone(ctx, p.api, o); err != nil {
 			return err
 		}
 		_, err := p.faults.Provider.Describe(ctx, was)
 		if !errors.Is(err, provider.ErrNotFound) {
-			return fmt.Errorf("outside: %v, and not ErrNotFound", err)
+			return fmt.Errorf("Describe() = %v, want ErrNotFound", err)
 		}
 		return nil
 	})
@@ -225,7 +228,7 @@ func (p *play) delete(o client.Object) {
 	}
 }
 
-// event waits for one about an object.
+// waitForEvent waits for an event about o with the given reason.
 func (p *play) event(o provider.Object, reason string) {
 	p.t.Helper()
 	eventually(p.t, p.Patience, "an event "+reason, func(ctx context.Context) error {
@@ -238,6 +241,6 @@ func (p *play) event(o provider.Object, reason string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("there are %d others", len(all.Items))
+		return fmt.Errorf("none of %d events match", len(all.Items))
 	})
 }

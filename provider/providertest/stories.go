@@ -15,30 +15,30 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// stories by what they hold a provider to.
+// scenarios holds the conformance tests by name.
 var stories = map[string]func(*play){
-	"nothing is made before the endpoint is pushed down":      gated,
-	"what the LoadBalancer says goes before the object's own": precedence,
-	"the provider chooses where nobody says anything":         chosen,
-	"members go through their states":                         members,
-	"members stay while no TargetGroup is selected":           unselected,
-	"a member added by hand is removed with an event":         byHand,
-	"what is deleted is gone outside":                         deleted,
-	"what is adopted by ID is kept":                           adopted,
-	"a pause and a move hold everything":                      held,
-	"what vanished outside is made again":                     vanished,
-	"a result that is lost makes no second one":               lost,
-	"an error is tried again, ever more slowly":               transient,
-	"a refusal is not tried again at once":                    refused,
-	"a panic harms one object, for a while":                   panics,
-	"a silent provider harms one object, for a while":         silent,
-	"what can't be changed holds up no member":                unchanged,
-	"credentials are the object's own":                        credentials,
-	"else those of an InfraCluster of the family":             family,
-	"who may not read whose it is makes nothing":              unread,
-	"what the technology can't do is refused":                 unsupported,
-	"a Tenant's quota leaves out what comes after":            quota,
-	"a class says how long open connections run on":           classDrains,
+	"waits for the endpoint to propagate":        gated,
+	"prefers the LoadBalancer endpoint":          precedence,
+	"chooses an endpoint if none is set":         chosen,
+	"reports target states":                      members,
+	"keeps targets without a TargetGroup":        unselected,
+	"removes manually added targets":             byHand,
+	"deletes the load balancer":                  deleted,
+	"retains an adopted load balancer":           adopted,
+	"makes no changes during a pause or move":    held,
+	"recreates a missing load balancer":          vanished,
+	"creates no duplicate after a lost response": lost,
+	"retries transient errors":                   transient,
+	"delays retries of terminal errors":          refused,
+	"isolates a panic":                           panics,
+	"isolates a hanging call":                    silent,
+	"syncs targets after a rejected update":      unchanged,
+	"uses credentialRef":                         credentials,
+	"inherits InfraCluster credentials":          family,
+	"creates nothing if the role is unknown":     unread,
+	"rejects unsupported features":               unsupported,
+	"enforces the Tenant target quota":           quota,
+	"uses the class drain timeout":               classDrains,
 }
 
 func gated(p *play) {
@@ -57,16 +57,16 @@ func gated(p *play) {
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &other })
 	p.waitFor(o, "Ready=False/EndpointConflict")
 	if n := p.faults.count(string(o.GetUID()), "Ensure") + p.faults.count(string(o.GetUID()), "SetMembers"); n != 0 {
-		p.t.Fatalf("the provider was asked for something outside %d times, before the endpoint was pushed down", n)
+		p.t.Fatalf("got %d mutating provider calls before the endpoint propagated, want 0", n)
 	}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &e })
 	p.waitFor(o, "Ready=True", "LBExists=True", "LBMatchesConfig=True", "DNSResolvable=True")
 	if got := contractOf(o).Endpoint; got == nil || *got != e {
-		p.t.Errorf("spec.endpoint is %v, not what was pushed, %v", got, e)
+		p.t.Errorf("spec.endpoint = %v, want %v", got, e)
 	}
 	p.faults.read(string(o.GetUID()), func(w *owner) {
 		if w.first.Endpoint != e || len(w.first.Ports) != 1 || w.first.Ports[0].Port != e.Port || w.first.Ports[0].TargetPort != 6443 {
-			p.t.Errorf("the provider was asked first for %+v, not for %v and a control plane's port", w.first, e)
+			p.t.Errorf("first Ensure got %+v, want endpoint %v and target port 6443", w.first, e)
 		}
 	})
 }
@@ -78,30 +78,30 @@ func precedence(p *play) {
 	p.create(l, o)
 	p.waitFor(o, "Ready=True", "LBMatchesConfig=True")
 	if got := *contractOf(o).Endpoint; got != theirs {
-		p.t.Fatalf("spec.endpoint is %v, not the LoadBalancer's %v", got, theirs)
+		p.t.Fatalf("spec.endpoint = %v, want the LoadBalancer's endpoint %v", got, theirs)
 	}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &later })
 	p.waitFor(o, "Ready=True", "LBMatchesConfig=False/EndpointDiffers", "Degraded=True/EndpointDiffers")
 	if got := *contractOf(o).Endpoint; got != theirs {
-		p.t.Errorf("spec.endpoint is %v, though %v exists", got, theirs)
+		p.t.Errorf("spec.endpoint = %v, want the original endpoint %v", got, theirs)
 	}
 	p.create(p.group("precedence", p.Members[0]))
-	p.state(o, "m0", contract.StateActive) // members are seen to all the same
+	p.state(o, "m0", contract.StateActive) // Targets are synced despite the endpoint mismatch.
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &theirs })
 	p.waitFor(o, "LBMatchesConfig=True", "Degraded=False")
 }
 
 func chosen(p *play) {
 	o, l := p.object("chosen", nil)
-	contractOf(o).Endpoint = &clusterv1.Endpoint{} // as the proposal prints it
+	contractOf(o).Endpoint = &clusterv1.Endpoint{} // An empty endpoint counts as unset.
 	p.create(l, o)
 	p.waitFor(o, "Ready=True", "LBExists=True", "Degraded=True/NoTargetGroups")
 	spec, status := o.Contract()
 	if spec.ID == "" || spec.Endpoint == nil || spec.Endpoint.Host == "" || status.Endpoint == nil {
-		p.t.Errorf("spec.id is %q, spec.endpoint %v, status.endpoint %v", spec.ID, spec.Endpoint, status.Endpoint)
+		p.t.Errorf("got spec.id %q, spec.endpoint %v and status.endpoint %v, want all set", spec.ID, spec.Endpoint, status.Endpoint)
 	}
-	if status.TargetKind != "TargetGroup.fairlead.dev" || status.TargetSelector != "story=chosen" {
-		p.t.Errorf("targets are of kind %q by %q", status.TargetKind, status.TargetSelector)
+	if status.TargetKind != "TargetGroup.fairlead.dev" || status.TargetSelector != "scenario=chosen" {
+		p.t.Errorf("unexpected targetKind %q or targetSelector %q", status.TargetKind, status.TargetSelector)
 	}
 }
 
@@ -118,7 +118,7 @@ func members(p *play) {
 	p.state(o, "m2", contract.StateWaiting)
 	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].Addresses = []string{p.Members[2]} })
 	p.state(o, "m2", contract.StateActive)
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] }) // without a word of draining
+	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] }) // Remove m0 without draining it first.
 	p.state(o, "m0", "")
 	p.outside(o, p.Members[2]+":Active")
 	change(p, g, func(g *v1alpha1.TargetGroup) { g.Annotations = map[string]string{clusterv1.DisabledAnnotation: ""} })
@@ -134,12 +134,12 @@ func unselected(p *play) {
 	p.waitFor(o, "Degraded=True/NoTargetGroups")
 	p.outside(o, p.Members[0]+":Active")
 	p.create(p.group("unselected"))
-	p.outside(o) // an empty one is a word
+	p.outside(o) // An empty TargetGroup removes all targets.
 }
 
 func byHand(p *play) {
 	o, _, _ := p.made("by-hand", p.Members[0])
-	stranger := provider.Member{Name: "stranger", Address: p.Members[1], Weight: 1}
+	stranger := provider.Member{Name: "unexpected", Address: p.Members[1], Weight: 1}
 	if err := p.faults.Provider.SetMembers(p.t.Context(), ref(o), []provider.Member{{Name: "m0", Address: p.Members[0], Weight: 1}, stranger}); err != nil {
 		p.t.Fatal(err)
 	}
@@ -163,12 +163,12 @@ func deleted(p *play) {
 func adopted(p *play) {
 	e := p.Endpoint()
 	o, l := p.object("adopted", &e)
-	another := provider.Ref{Owner: "somebody-" + p.namespace, Object: o}
+	another := provider.Ref{Owner: "other-" + p.namespace, Object: o}
 	there, err := p.faults.Provider.Ensure(p.t.Context(), provider.Wanted{Ref: another, Name: "another", Endpoint: e, Ports: l.Spec.Ports})
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	contractOf(o).ID = "nobody-has-this"
+	contractOf(o).ID = "nonexistent"
 	p.create(p.group("adopted", p.Members[0]), l, o)
 	p.waitFor(o, "LBExists=False/NotFound", "Ready=False/NotFound")
 	change(p, o, func(o provider.Object) { contractOf(o).ID = there.ID })
@@ -180,16 +180,16 @@ func adopted(p *play) {
 	p.waitFor(twin, "Ready=False/IDInUse")
 	p.delete(twin)
 	p.delete(o)
-	eventually(p.t, p.Patience, "both to be gone", func(ctx context.Context) error {
+	eventually(p.t, p.Patience, "both objects to be deleted", func(ctx context.Context) error {
 		return errors.Join(isGone(ctx, p.api, o), isGone(ctx, p.api, twin))
 	})
 	another.ID = there.ID
 	if _, err := p.faults.Provider.Describe(p.t.Context(), another); err != nil {
-		p.t.Errorf("what was adopted isn't there any more: %v", err)
+		p.t.Errorf("adopted load balancer was not retained: %v", err)
 	}
-	eventually(p.t, p.Patience, "the end of what was adopted", func(ctx context.Context) error {
+	eventually(p.t, p.Patience, "cleanup of the adopted load balancer", func(ctx context.Context) error {
 		if err := p.faults.Provider.Delete(ctx, another); !errors.Is(err, provider.ErrNotFound) {
-			return fmt.Errorf("it returns %v, and not ErrNotFound", err)
+			return fmt.Errorf("Delete() = %v, want ErrNotFound", err)
 		}
 		return nil
 	})
@@ -205,7 +205,7 @@ func held(p *play) {
 	c := newCluster(p.namespace, "held").with(map[string]any{"paused": true})
 	p.create(c)
 	change(p, o, func(o provider.Object) { o.SetLabels(map[string]string{clusterv1.ClusterNameLabel: "held"}) })
-	p.wait(o, "to be held by its Cluster", func() error {
+	p.wait(o, "to be paused by its Cluster", func() error {
 		_, status := o.Contract()
 		c := meta.FindStatusCondition(status.Conditions, contract.ConditionPaused)
 		if c == nil || !strings.Contains(c.Message, "Cluster held is paused") {
@@ -216,7 +216,7 @@ func held(p *play) {
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Annotations = nil })
 	p.outside(o, p.Members[0]+":Active")
 	if n := p.faults.count(string(o.GetUID()), "Delete"); n != 0 {
-		p.t.Fatalf("the provider was asked %d times to delete what is held", n)
+		p.t.Fatalf("got %d Delete calls while paused, want 0", n)
 	}
 	change(p, c, func(c *unstructured.Unstructured) { c.Object["spec"] = map[string]any{"paused": false} })
 	p.absent(o)
@@ -225,7 +225,7 @@ func held(p *play) {
 func vanished(p *play) {
 	o, _, _ := p.made("vanished", p.Members[0])
 	was := *contractOf(o).Endpoint
-	eventually(p.t, p.Patience, "somebody to delete it outside", func(ctx context.Context) error {
+	eventually(p.t, p.Patience, "manual deletion of the load balancer", func(ctx context.Context) error {
 		err := p.faults.Provider.Delete(ctx, ref(o))
 		if err != nil && !errors.Is(err, provider.ErrNotFound) {
 			return err
@@ -236,7 +236,7 @@ func vanished(p *play) {
 	p.outside(o, p.Members[0]+":Active")
 	p.waitFor(o, "Ready=True")
 	if got := *contractOf(o).Endpoint; got != was {
-		p.t.Errorf("it is at %v, and was at %v", got, was)
+		p.t.Errorf("endpoint after recreation = %v, want %v", got, was)
 	}
 }
 
@@ -250,7 +250,7 @@ func lost(p *play) {
 	p.waitFor(o, "Ready=True")
 	p.faults.read(string(o.GetUID()), func(w *owner) {
 		if w.lost == "" || w.lost != contractOf(o).ID {
-			p.t.Errorf("%q was made first, and %q is used", w.lost, contractOf(o).ID)
+			p.t.Errorf("first Ensure created %q, but spec.id is %q", w.lost, contractOf(o).ID)
 		}
 	})
 }
@@ -266,17 +266,17 @@ func credentials(p *play) {
 	p.faults.read(string(o.GetUID()), func(w *owner) {
 		c := w.first.Credentials
 		if c.Ref == nil || c.Ref.Name != "key" || string(c.Secret["token"]) != "hidden" {
-			p.t.Errorf("the provider got the credentials %+v", c)
+			p.t.Errorf("Ensure got credentials %+v, want Secret key", c)
 		}
 		if got := fmt.Sprintf("%v %+v %s %#v", c, c, c.Secret, c.Secret); len(c.Secret) == 0 || strings.Contains(got, "hidden") || strings.Contains(got, "104 105") {
-			p.t.Errorf("credentials print as %s", got)
+			p.t.Errorf("formatted credentials are not redacted: %s", got)
 		}
 	})
 }
 
 func unsupported(p *play) {
 	if p.Options.Supports.SCTP {
-		p.t.Skip("the technology does all that a LoadBalancer may ask")
+		p.t.Skip("requires a provider without SCTP support")
 	}
 	e := p.Endpoint()
 	o, l := p.object("unsupported", &e)
@@ -284,30 +284,31 @@ func unsupported(p *play) {
 	p.create(l, o)
 	p.waitFor(o, "Ready=False/NotSupported")
 	if n := p.faults.count(string(o.GetUID()), "Ensure"); n != 0 {
-		p.t.Errorf("the provider was asked %d times for what it can't do", n)
+		p.t.Errorf("got %d Ensure calls with an unsupported protocol, want 0", n)
 	}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Ports[0].Protocol = clusterv1.ProtocolTCP })
 	p.waitFor(o, "Ready=True")
 }
 
-// restarted: with all that the stories left behind, and one that is well.
+// testRestart checks that a restart does not modify a healthy object. It runs last, so the objects
+// of the other scenarios still exist.
 func restarted(p *play, g *stage) {
 	o, _, _ := p.made("restarted", p.Members[0], p.Members[1])
 	was := o.GetResourceVersion()
 	if err := g.stop(); err != nil {
-		p.t.Fatalf("the controller: %v", err)
+		p.t.Fatalf("controller failed: %v", err)
 	}
 	g.start(p.t)
 	before := p.faults.count(string(o.GetUID()), "Describe")
-	eventually(p.t, p.Patience, "some looks at it", func(context.Context) error {
+	eventually(p.t, p.Patience, "three reconciles after the restart", func(context.Context) error {
 		if n := p.faults.count(string(o.GetUID()), "Describe") - before; n < 3 {
-			return fmt.Errorf("there are %d", n)
+			return fmt.Errorf("got %d Describe calls", n)
 		}
 		return nil
 	})
 	p.waitFor(o, "Ready=True")
 	if o.GetResourceVersion() != was {
-		p.t.Errorf("it was written, though nothing changed: version %s, was %s", o.GetResourceVersion(), was)
+		p.t.Errorf("resourceVersion after the restart = %s, want %s", o.GetResourceVersion(), was)
 	}
 	p.outside(o, p.Members[0]+":Active", p.Members[1]+":Active")
 }

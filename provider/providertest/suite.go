@@ -30,31 +30,36 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics/server"
 )
 
-// Suite tests one provider. The API server is for it alone: it installs Fairlead's kinds; where Cluster API isn't there, a Cluster
-// without a schema; and an InfraCluster of its own, which it lets everybody get, and for a while nobody.
+// Suite tests one provider. It needs a dedicated API server, because it changes cluster-wide RBAC
+// and installs CRDs: Fairlead's, some fake kinds, and a schemaless Cluster if Cluster API is not
+// installed.
 type Suite struct {
-	// Config of an administrator of an API server that has the provider's own CRD.
+	// Config gives administrator access to an API server that has the provider's CRD installed.
 	Config *rest.Config
-	// ControllerConfig is of the identity that the controller runs as. Default: Config.
+	// ControllerConfig is the client configuration for the controller. It defaults to Config.
 	ControllerConfig *rest.Config
-	// Options as in production. The suite shortens Resync, and Timeout and Poll where they aren't set, so that what is done at times is done soon.
+	// Options holds the provider's production options. To run faster, the suite overrides Resync and
+	// uses short defaults for Timeout and Poll.
 	Options provider.Options
 	// AddToScheme adds the provider's kind.
 	AddToScheme func(*runtime.Scheme) error
-	// New returns an object of the provider's kind that its CRD takes, without name and contract fields.
+	// New returns a valid provider object with no name and no contract fields set.
 	New func() provider.Object
-	// Endpoint returns one that the provider can serve, another one at each call.
+	// Endpoint returns an endpoint that the provider can serve. Each call must return a different
+	// one.
 	Endpoint func() clusterv1.Endpoint
-	// Members are at least three addresses that take connections at TargetPort, as long as the suite runs.
+	// Targets lists at least three addresses that accept connections on TargetPort while the suite
+	// runs.
 	Members    []string
 	TargetPort int32
-	// Patience is how long anything may take. Default: 1 min.
+	// Timeout limits each wait in a scenario. It defaults to 1 minute.
 	Patience time.Duration
-	// Only are the names of the stories to be told. Default: all of them, and the controller's restart.
+	// Only restricts the suite to the named scenarios. By default it runs all of them, followed by a
+	// restart test.
 	Only []string
 }
 
-// stage is what a story plays on.
+// environment is the state that all scenarios share.
 type stage struct {
 	Suite
 	api    client.Client
@@ -62,14 +67,14 @@ type stage struct {
 	stop   func() error
 }
 
-// Run runs all stories, at once where testing's flag -parallel lets it.
+// Run runs the scenarios as parallel subtests.
 func (s Suite) Run(t *testing.T) {
 	if len(s.Members) < 3 || s.New == nil || s.Endpoint == nil || s.AddToScheme == nil || s.TargetPort == 0 {
-		t.Fatal("providertest.Suite: set New, Endpoint, AddToScheme, TargetPort, and three Members")
+		t.Fatal("providertest.Suite: New, Endpoint, AddToScheme, TargetPort and at least three Targets are required")
 	}
 	for _, name := range s.Only {
 		if stories[name] == nil {
-			t.Fatalf("providertest.Suite: Only: there is no story %q", name)
+			t.Fatalf("providertest.Suite: Only: unknown scenario %q", name)
 		}
 	}
 	if s.Patience == 0 {
@@ -91,10 +96,10 @@ func (s Suite) Run(t *testing.T) {
 	g.start(t)
 	t.Cleanup(func() {
 		if err := g.stop(); err != nil {
-			t.Errorf("the controller: %v", err)
+			t.Errorf("controller failed: %v", err)
 		}
 	})
-	t.Run("stories", func(t *testing.T) {
+	t.Run("scenarios", func(t *testing.T) {
 		for name, story := range stories {
 			if len(s.Only) > 0 && !slices.Contains(s.Only, name) {
 				continue
@@ -108,10 +113,10 @@ func (s Suite) Run(t *testing.T) {
 	if len(s.Only) > 0 {
 		return
 	}
-	t.Run("a controller that starts again changes nothing", func(t *testing.T) { restarted(g.play(t), g) })
+	t.Run("restart changes nothing", func(t *testing.T) { restarted(g.play(t), g) })
 }
 
-// install has the API server serve Fairlead's kinds and Clusters.
+// install creates the CRDs and RBAC rules that the suite needs.
 func (g *stage) install(t *testing.T) {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -136,7 +141,7 @@ func (g *stage) install(t *testing.T) {
 	}
 }
 
-// serve has the API server serve a stand-in of a kind that it doesn't serve.
+// ensureCRD installs a schemaless CRD for kind unless the API server already serves it.
 func (g *stage) serve(ctx context.Context, t *testing.T, kind schema.GroupVersionKind) {
 	t.Helper()
 	_, err := g.api.RESTMapper().RESTMapping(kind.GroupKind())
@@ -162,7 +167,7 @@ func fast(c *rest.Config) *rest.Config {
 	return c
 }
 
-// start runs the controller until stop.
+// start runs the controller until g.stop is called.
 func (g *stage) start(t *testing.T) {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -205,7 +210,8 @@ func eventually(t *testing.T, patience time.Duration, what string, f func(contex
 	}
 }
 
-// is says why a condition isn't Type=Status/Reason; a want may end at the status.
+// checkCondition returns an error unless o has an up-to-date condition that matches want, given as
+// Type=Status or Type=Status/Reason.
 func is(o provider.Object, want string) error {
 	_, status := o.Contract()
 	kind, rest, _ := strings.Cut(want, "=")
@@ -214,19 +220,19 @@ func is(o provider.Object, want string) error {
 		return fmt.Errorf("no condition %s yet", kind)
 	}
 	if got := string(c.Status) + "/" + c.Reason; got != rest && string(c.Status) != rest {
-		return fmt.Errorf("%s is %s (%s), not %s", kind, got, c.Message, rest)
+		return fmt.Errorf("%s = %s (%s), want %s", kind, got, c.Message, rest)
 	}
 	if c.ObservedGeneration != o.GetGeneration() {
-		return fmt.Errorf("%s is of generation %d, not %d", kind, c.ObservedGeneration, o.GetGeneration())
+		return fmt.Errorf("%s has observedGeneration %d, want %d", kind, c.ObservedGeneration, o.GetGeneration())
 	}
 	return nil
 }
 
-// isGone says why an object isn't.
+// checkDeleted returns an error unless o has been deleted.
 func isGone(ctx context.Context, api client.Client, o client.Object) error {
 	err := api.Get(ctx, client.ObjectKeyFromObject(o), o)
 	if err == nil {
-		return errors.New("it is there")
+		return errors.New("object still exists")
 	}
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -234,13 +240,11 @@ func isGone(ctx context.Context, api client.Client, o client.Object) error {
 	return err
 }
 
-// contractOf returns an object's spec, for short.
 func contractOf(o provider.Object) *contract.Spec {
 	spec, _ := o.Contract()
 	return spec
 }
 
-// objectMeta of a story's objects.
 func objectMeta(namespace, name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: namespace, Name: name}
 }

@@ -1,15 +1,19 @@
-// Package webhook has a provider be four calls over HTTP, for technologies whose client isn't written in Go, or may not run
-// where the controller does. Client is a provider that makes them; Handler answers them with a provider.
+// Package webhook exposes the provider.Provider interface over HTTP, for providers that are not
+// written in Go or cannot run in the controller's process. [Client] sends the requests, and
+// [Handler] serves them.
 //
 //	POST <url>/describe   {"id": "…", "owner": "…", "spec": {…}}                          ▶ {"state": {…}}
-//	POST <url>/ensure     {…, "wanted": {"name": "…", "endpoint": {…}, "ports": […], …}}  ▶ {"state": {…}}
-//	POST <url>/members    {…, "members": [{"name": "…", "address": "…", "weight": 1}]}    ▶ {}
+//	POST <url>/ensure     {…, "desired": {"name": "…", "endpoint": {…}, "ports": […], …}} ▶ {"state": {…}}
+//	POST <url>/targets    {…, "targets": [{"name": "…", "address": "…", "weight": 1}]}    ▶ {}
 //	POST <url>/delete     {…}                                                             ▶ {}
 //
-// They mean what the methods of provider.Provider mean, and their fields what its types' fields do; spec is that of the
-// provider object. Success is status 200. A failure is any other status, with {"error": {"kind": "…", "message": "…"}}: kind NotFound
-// where the load balancer was seen to be absent, Refused where repeating won't mend it, anything else where it may. An
-// answer that isn't of this form, such as a proxy's own 404, is an error that is tried again: it says nothing of the load balancer.
+// The requests and their fields correspond to the methods and types of package provider. The spec
+// field is the spec of the provider object.
 //
-// Credentials are not sent: who answers has its own.
+// A successful response has status 200. A failure has any other status and the body {"error":
+// {"kind": "…", "message": "…"}}. The kind is NotFound if the load balancer is known not to
+// exist, and Rejected if retrying will not help. All other kinds are retried. So are responses in
+// any other format, such as a 404 from an HTTP proxy.
+//
+// Credentials are never sent. The server must have its own.
 package webhook

@@ -14,12 +14,12 @@ import (
 	"fairlead.dev/fairlead/provider/webhook"
 )
 
-// asked is a provider that has nothing, and looks at what it is asked.
+// checkingProvider is a stub Provider that validates its arguments.
 type asked struct{ *testing.T }
 
 func (a asked) of(ref provider.Ref) {
 	if ref.Owner == "" || ref.Object == nil {
-		a.Errorf("a call is about %+v", ref)
+		a.Errorf("got ref %+v, want an owner and an object", ref)
 	}
 }
 
@@ -45,7 +45,8 @@ func (a asked) Delete(_ context.Context, ref provider.Ref) error {
 
 var calls = []string{"describe", "ensure", "members", "delete"}
 
-// Whoever calls a provider, with whatever: the provider hears of nobody's object but an owner's, and the caller gets an answer.
+// For any request, the handler must send a well-formed response and must not call the provider
+// without an owner.
 func FuzzRequest(f *testing.F) {
 	for _, text := range []string{
 		`{"owner":"o","spec":{"maxConnections":7},"wanted":{"name":"x","ports":[{"port":1}]},"members":[{"name":"a","address":"::1"}]}`,
@@ -64,15 +65,15 @@ func FuzzRequest(f *testing.F) {
 			Error *struct{ Kind, Message string }
 		}{}
 		if err := json.Unmarshal(w.Body.Bytes(), &said); err != nil {
-			t.Fatalf("it answers %d %q: %v", w.Code, w.Body, err)
+			t.Fatalf("invalid response %d %q: %v", w.Code, w.Body, err)
 		}
 		if (w.Code == http.StatusOK) != (said.Error == nil) || said.Error != nil && (said.Error.Kind == "" || said.Error.Message == "") {
-			t.Errorf("it answers %d %q", w.Code, w.Body)
+			t.Errorf("unexpected response %d %q", w.Code, w.Body)
 		}
 	})
 }
 
-// Whatever a provider's server answers: it is a state, or an error that says something.
+// For any response, the client must return either a state or a descriptive error.
 func FuzzAnswer(f *testing.F) {
 	for _, text := range []string{
 		`{"state":{"id":"x","ready":true,"members":[{"name":"a","health":"Healthy"}]}}`, `{}`, `{"state":null}`, `{"error":{"kind":"NotFound","message":"gone"}}`, `{"error":{}}`, `null`, ``, `{"state":{"id":7}}`,
@@ -87,7 +88,7 @@ func FuzzAnswer(f *testing.F) {
 	}{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(answers.status)
-		_, _ = w.Write(answers.text) // some statuses have no body
+		_, _ = w.Write(answers.text) // Some status codes do not allow a body.
 	}))
 	f.Cleanup(s.Close)
 	c, err := webhook.New(webhook.Options{URL: s.URL})
@@ -102,10 +103,10 @@ func FuzzAnswer(f *testing.F) {
 			"describe": second(c.Describe(t.Context(), ref)), "ensure": second(c.Ensure(t.Context(), provider.Wanted{Ref: ref})),
 		} {
 			if err == nil && answers.status != http.StatusOK {
-				t.Errorf("%s takes status %d for good", call, answers.status)
+				t.Errorf("%s treated status %d as success", call, answers.status)
 			}
 			if err != nil && (err.Error() == "" || provider.IsTerminal(err) && errors.Is(err, provider.ErrNotFound)) {
-				t.Errorf("%s says %q", call, err)
+				t.Errorf("%s returned unexpected error %q", call, err)
 			}
 		}
 	})

@@ -11,8 +11,9 @@ import (
 	"fairlead.dev/fairlead/provider"
 )
 
-// Handler answers the four calls with a provider. newObject returns an empty object of its kind, which gets the spec that is
-// sent; nil: the provider gets no object. Who may call is for the server around it to say.
+// Handler serves the webhook API using p. It decodes each request's spec into the empty object that
+// newObject returns. If newObject is nil, so is Ref.Object. The caller is responsible for
+// authentication.
 func Handler(p provider.Provider, newObject func() provider.Object) http.Handler {
 	h := &handler{p, newObject}
 	mux := http.NewServeMux()
@@ -36,7 +37,7 @@ func (h *handler) describe(ctx context.Context, ref provider.Ref, _ request) (an
 
 func (h *handler) ensure(ctx context.Context, ref provider.Ref, r request) (answer, error) {
 	if r.Wanted == nil {
-		return answer{}, provider.Terminal("the request has no wanted")
+		return answer{}, provider.Terminal("the request has no desired state")
 	}
 	w := *r.Wanted
 	w.Ref = ref
@@ -67,12 +68,12 @@ func (h *handler) serve(w http.ResponseWriter, r *http.Request, f func(context.C
 	}
 	text, err := json.Marshal(a)
 	if err != nil {
-		http.Error(w, "encoding the answer: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "encoding the response: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_, _ = w.Write(text) // a client that is gone asks again
+	_, _ = w.Write(text) // A write fails only if the client disconnected.
 }
 
 func (h *handler) answer(ctx context.Context, body io.Reader, f func(context.Context, provider.Ref, request) (answer, error)) (answer, error) {

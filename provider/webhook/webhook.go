@@ -13,10 +13,10 @@ import (
 	"fairlead.dev/fairlead/provider"
 )
 
-// maxBody is how long a request or an answer may be.
+// maxBody is the maximum size of a request or response body, in bytes.
 const maxBody = 8 << 20
 
-// Kinds of a failure.
+// Values of error.kind in a response.
 const (
 	kindNotFound = "NotFound"
 	kindRefused  = "Refused"
@@ -41,17 +41,17 @@ type failure struct {
 	Message string `json:"message"`
 }
 
-// Options of a Client.
+// Options configures a Client.
 type Options struct {
-	// URL below which the calls are, such as https://appliance.example/fairlead.
+	// URL is the base URL of the webhook, such as https://appliance.example/fairlead.
 	URL string
-	// HTTP makes the calls, with its certificates. Redirects aren't followed. Default: http.DefaultClient's transport.
+	// HTTP is an optional client, for example with custom TLS settings. Redirects are never followed.
 	HTTP *http.Client
-	// Token is asked for before each call, and sent as a bearer token; nil: none is.
+	// Token, if not nil, is called before each request to get a bearer token.
 	Token func() (string, error)
 }
 
-// Client is a provider whose calls somebody answers over HTTP. It is safe for concurrent use.
+// Client is a provider.Provider that forwards calls to a webhook. It is safe for concurrent use.
 type Client struct {
 	base  *url.URL
 	http  http.Client
@@ -60,14 +60,14 @@ type Client struct {
 
 var _ provider.Provider = (*Client)(nil)
 
-// New returns one; an error says what is wrong with the URL.
+// New returns a Client, or an error if the URL is invalid.
 func New(o Options) (*Client, error) {
 	u, err := url.Parse(o.URL)
 	if err != nil {
 		return nil, fmt.Errorf("webhook.Options: URL: %w", err)
 	}
 	if u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return nil, fmt.Errorf("webhook.Options: URL: %q has no scheme http or https, or no host: write it as https://appliance.example/fairlead", o.URL)
+		return nil, fmt.Errorf("webhook.Options: URL: %q must be an http or https URL with a host, such as https://appliance.example/fairlead", o.URL)
 	}
 	c := &Client{base: u, token: o.Token}
 	if o.HTTP != nil {
@@ -77,36 +77,36 @@ func New(o Options) (*Client, error) {
 	return c, nil
 }
 
-// Describe asks for a load balancer's state.
+// Describe returns the state of a load balancer.
 func (c *Client) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
 	return c.stated(ctx, "describe", ref, request{})
 }
 
-// Ensure asks for it to be as wanted.
+// Ensure creates or updates a load balancer.
 func (c *Client) Ensure(ctx context.Context, w provider.Wanted) (provider.State, error) {
 	return c.stated(ctx, "ensure", w.Ref, request{Wanted: &w})
 }
 
-// SetMembers tells the members.
+// SetTargets replaces the targets of a load balancer.
 func (c *Client) SetMembers(ctx context.Context, ref provider.Ref, members []provider.Member) error {
 	_, err := c.call(ctx, "members", ref, request{Members: members})
 	return err
 }
 
-// Delete asks for its deletion.
+// Delete starts or continues the deletion of a load balancer.
 func (c *Client) Delete(ctx context.Context, ref provider.Ref) error {
 	_, err := c.call(ctx, "delete", ref, request{})
 	return err
 }
 
-// stated is a call whose answer has a state.
+// callForState sends a request whose response must include a state.
 func (c *Client) stated(ctx context.Context, name string, ref provider.Ref, r request) (provider.State, error) {
 	a, err := c.call(ctx, name, ref, r)
 	if err != nil {
 		return provider.State{}, err
 	}
 	if a.State == nil {
-		return provider.State{}, fmt.Errorf("webhook %s: the answer has no state", name)
+		return provider.State{}, fmt.Errorf("webhook %s: the response has no state", name)
 	}
 	return *a.State, nil
 }
@@ -148,23 +148,23 @@ func (c *Client) exchange(ctx context.Context, name string, ref provider.Ref, r 
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxBody+1))
 	if err != nil {
-		return answer{}, fmt.Errorf("reading the answer: %w", err)
+		return answer{}, fmt.Errorf("reading the response: %w", err)
 	}
 	if len(text) > maxBody {
-		return answer{}, fmt.Errorf("the answer is longer than %d bytes", maxBody)
+		return answer{}, fmt.Errorf("the response exceeds %d bytes", maxBody)
 	}
 	return read(resp, text)
 }
 
-// read is what an answer means.
+// parseResponse decodes a response and converts failures to the errors of package provider.
 func read(resp *http.Response, text []byte) (answer, error) {
 	var a answer
 	err := json.Unmarshal(text, &a)
 	switch {
 	case resp.StatusCode != http.StatusOK && (err != nil || a.Error == nil):
-		return answer{}, fmt.Errorf("status %s, and not as a provider answers", resp.Status)
+		return answer{}, fmt.Errorf("unexpected status %s without a JSON error in the body", resp.Status)
 	case err != nil:
-		return answer{}, fmt.Errorf("reading the answer: %w", err)
+		return answer{}, fmt.Errorf("reading the response: %w", err)
 	case resp.StatusCode == http.StatusOK && a.Error == nil:
 		return a, nil
 	case resp.StatusCode == http.StatusOK:
@@ -177,7 +177,7 @@ func read(resp *http.Response, text []byte) (answer, error) {
 	return answer{}, errors.New(a.Error.Message)
 }
 
-// specOf is an object's spec as JSON.
+// specOf returns the spec of o as JSON, or nil if o is nil.
 func specOf(o provider.Object) (json.RawMessage, error) {
 	if o == nil {
 		return nil, nil

@@ -15,48 +15,49 @@ import (
 	"sync"
 )
 
-// Options of a cloud.
+// Options configures a Cloud.
 type Options struct {
-	// Addresses of this host that control planes and pieces get; the first free one is taken.
+	// Addresses is the range of local addresses to allocate from, in ascending order.
 	Addresses netip.Prefix
-	// Port of control planes that ask for none. Default: 6443.
+	// Port is used for control planes that do not request an endpoint. It defaults to 6443.
 	Port uint16
-	// File that holds what there is; "": nothing outlasts the process.
+	// File is the path of the state file. If it is empty, state is kept only in memory.
 	File string
 }
 
-// ErrNotFound says that there is no such thing.
-var ErrNotFound = errors.New("it is not there")
+// ErrNotFound is returned when a control plane or resource does not exist.
+var ErrNotFound = errors.New("not found")
 
-// Spec is what a control plane is made from.
+// Spec is the desired state of a control plane.
 type Spec struct {
-	// Version of Kubernetes.
+	// Version is the Kubernetes version.
 	Version string
-	// Endpoint to listen at; the zero one: one of the cloud's addresses, and Options.Port.
+	// Endpoint is the listen address. If it is zero, the cloud allocates an address and uses
+	// Options.Port.
 	Endpoint netip.AddrPort
-	// Names are further names and addresses that its certificate is for.
+	// Names lists additional DNS names and IP addresses for the serving certificate.
 	Names []string
 }
 
-// ControlPlane is one as it is.
+// ControlPlane is the current state of a control plane.
 type ControlPlane struct {
 	ID, Owner, Version string
 	Endpoint           netip.AddrPort
-	// CA is its authority's certificate, in PEM; Token is that of its administrator.
+	// CA is the PEM-encoded CA certificate, and Token is the administrator's bearer token.
 	CA    []byte
 	Token string
-	// Running: it answers.
+	// Running is true if the API server has been started.
 	Running bool
 }
 
-// Piece of infrastructure.
+// Resource is an infrastructure resource, such as a bastion host.
 type Piece struct {
 	ID, Owner string
 	Endpoint  netip.AddrPort
 }
 
-// Cloud is safe for concurrent use. Each call is repeated by whoever calls it: a thing is found by its ID, or by its owner where
-// the ID isn't known.
+// Cloud is the simulated cloud. Its methods are idempotent and safe for concurrent use. They look
+// objects up by ID, or by owner if the ID is empty.
 type Cloud struct {
 	options Options
 	mu      sync.Mutex
@@ -65,21 +66,21 @@ type Cloud struct {
 	servers map[string]*server
 }
 
-// state is what the file holds.
+// state is the content of the state file.
 type state struct {
 	Number        int
 	ControlPlanes map[string]*record
 	Pieces        map[string]*Piece
 }
 
-// record is a control plane that is to run.
+// record is the persisted form of a control plane.
 type record struct {
 	ID, Owner, Version string
 	Endpoint           netip.AddrPort
 	Identity           identity
 }
 
-// New returns a cloud, which runs what its file says. Close ends it.
+// New returns a Cloud and starts the control planes in its state file. The caller must call Close.
 func New(o Options) (*Cloud, error) {
 	o.Port = cmp.Or(o.Port, 6443)
 	c := &Cloud{options: o, servers: map[string]*server{}, state: state{ControlPlanes: map[string]*record{}, Pieces: map[string]*Piece{}}}
@@ -91,10 +92,10 @@ func New(o Options) (*Cloud, error) {
 		return c, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading what there is: %w", err)
+		return nil, fmt.Errorf("reading the state file: %w", err)
 	}
 	if err := json.Unmarshal(b, &c.state); err != nil {
-		return nil, fmt.Errorf("reading %s: %w; mend it, or take it away to begin with nothing", o.File, err)
+		return nil, fmt.Errorf("parsing state file %s: %w; repair it, or delete it to start with no state", o.File, err)
 	}
 	for _, r := range c.state.ControlPlanes {
 		if err := c.run(r); err != nil {
@@ -105,15 +106,15 @@ func New(o Options) (*Cloud, error) {
 	return c, nil
 }
 
-// SetFault has each call ask f, by its name (ControlPlane, EnsureControlPlane, DeleteControlPlane, EnsurePiece, DeletePiece), whether it
-// fails; nil: none does.
+// SetFault installs a fault injection hook. Each API method calls f with its own name, such as
+// "EnsureControlPlane", and fails if f returns an error. A nil f removes the hook.
 func (c *Cloud) SetFault(f func(call string) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fault = f
 }
 
-// begin locks the cloud, unless the call fails.
+// begin runs the fault hook and locks c.mu. If it returns an error, c.mu is not locked.
 func (c *Cloud) begin(ctx context.Context, call string) error {
 	c.mu.Lock()
 	f := c.fault
@@ -142,7 +143,7 @@ func (c *Cloud) find(id, owner string) *record {
 	return nil
 }
 
-// ControlPlane returns the one of an ID, or of an owner.
+// ControlPlane returns the control plane with the given ID or owner, or ErrNotFound.
 func (c *Cloud) ControlPlane(ctx context.Context, id, owner string) (ControlPlane, error) {
 	if err := c.begin(ctx, "ControlPlane"); err != nil {
 		return ControlPlane{}, err
@@ -161,14 +162,15 @@ func (c *Cloud) seen(r *record) ControlPlane {
 
 var versions = regexp.MustCompile(`^v[0-9]+\.[0-9]+\.[0-9]+$`)
 
-// EnsureControlPlane makes one where the owner has none, and gives it the version. Where it listens is for good.
+// EnsureControlPlane creates a control plane if the owner has none, and updates its version. The
+// listen address never changes after creation.
 func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec) (ControlPlane, error) {
 	if err := c.begin(ctx, "EnsureControlPlane"); err != nil {
 		return ControlPlane{}, err
 	}
 	defer c.mu.Unlock()
 	if !versions.MatchString(s.Version) {
-		return ControlPlane{}, fmt.Errorf("version %q is none: write it as v1.37.0", s.Version)
+		return ControlPlane{}, fmt.Errorf("invalid version %q: use the form v1.37.0", s.Version)
 	}
 	r := c.find(id, owner)
 	switch {
@@ -197,7 +199,7 @@ func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec
 	return c.seen(r), nil
 }
 
-// make notes a control plane, which doesn't run yet; c.mu is held.
+// create records a new control plane without starting it. The caller must hold c.mu.
 func (c *Cloud) make(owner string, s Spec) (*record, error) {
 	at := s.Endpoint
 	if !at.Addr().IsValid() {
@@ -218,7 +220,7 @@ func (c *Cloud) make(owner string, s Spec) (*record, error) {
 	return r, nil
 }
 
-// run has a control plane answer; c.mu is held, or nobody else has the cloud yet.
+// run starts a control plane's API server. The caller must hold c.mu, except during New.
 func (c *Cloud) run(r *record) error {
 	s, err := serve(r)
 	if err != nil {
@@ -228,7 +230,7 @@ func (c *Cloud) run(r *record) error {
 	return nil
 }
 
-// free is the first address that nothing has; c.mu is held.
+// freeAddress returns the first unused address. The caller must hold c.mu.
 func (c *Cloud) free() (netip.Addr, error) {
 	used := map[netip.Addr]bool{}
 	for _, r := range c.state.ControlPlanes {
@@ -242,10 +244,10 @@ func (c *Cloud) free() (netip.Addr, error) {
 			return a, nil
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("no address of %s is free: give the cloud more", c.options.Addresses)
+	return netip.Addr{}, fmt.Errorf("no free address in %s; configure a larger range", c.options.Addresses)
 }
 
-// DeleteControlPlane ends one; ErrNotFound: there is none.
+// DeleteControlPlane stops and deletes a control plane. It returns ErrNotFound if there is none.
 func (c *Cloud) DeleteControlPlane(ctx context.Context, id, owner string) error {
 	if err := c.begin(ctx, "DeleteControlPlane"); err != nil {
 		return err
@@ -263,9 +265,9 @@ func (c *Cloud) DeleteControlPlane(ctx context.Context, id, owner string) error 
 	return c.save()
 }
 
-// EnsurePiece makes a piece, such as a bastion, where the owner has none.
+// EnsureResource creates a resource, such as a bastion host, if the owner has none.
 func (c *Cloud) EnsurePiece(ctx context.Context, id, owner string) (Piece, error) {
-	if err := c.begin(ctx, "EnsurePiece"); err != nil {
+	if err := c.begin(ctx, "EnsureResource"); err != nil {
 		return Piece{}, err
 	}
 	defer c.mu.Unlock()
@@ -273,14 +275,14 @@ func (c *Cloud) EnsurePiece(ctx context.Context, id, owner string) (Piece, error
 		return *p, nil
 	}
 	if id != "" {
-		return Piece{}, fmt.Errorf("piece %s: %w", id, ErrNotFound)
+		return Piece{}, fmt.Errorf("resource %s: %w", id, ErrNotFound)
 	}
 	a, err := c.free()
 	if err != nil {
 		return Piece{}, err
 	}
 	c.state.Number++
-	p := &Piece{ID: fmt.Sprintf("piece-%d", c.state.Number), Owner: owner, Endpoint: netip.AddrPortFrom(a, c.options.Port)}
+	p := &Piece{ID: fmt.Sprintf("resource-%d", c.state.Number), Owner: owner, Endpoint: netip.AddrPortFrom(a, c.options.Port)}
 	c.state.Pieces[p.ID] = p
 	return *p, c.save()
 }
@@ -297,9 +299,9 @@ func (c *Cloud) piece(id, owner string) *Piece {
 	return nil
 }
 
-// DeletePiece deletes one; ErrNotFound: there is none.
+// DeleteResource deletes a resource. It returns ErrNotFound if there is none.
 func (c *Cloud) DeletePiece(ctx context.Context, id, owner string) error {
-	if err := c.begin(ctx, "DeletePiece"); err != nil {
+	if err := c.begin(ctx, "DeleteResource"); err != nil {
 		return err
 	}
 	defer c.mu.Unlock()
@@ -311,7 +313,7 @@ func (c *Cloud) DeletePiece(ctx context.Context, id, owner string) error {
 	return c.save()
 }
 
-// Everything names what there is, in order, for who looks whether anything was left behind.
+// IDs returns the sorted IDs of all control planes and resources. Tests use it to detect leaks.
 func (c *Cloud) Everything() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -326,26 +328,26 @@ func (c *Cloud) Everything() []string {
 	})
 }
 
-// save writes what there is; c.mu is held.
+// save writes the state file. The caller must hold c.mu.
 func (c *Cloud) save() error {
 	if c.options.File == "" {
 		return nil
 	}
 	b, err := json.Marshal(c.state)
 	if err != nil {
-		return fmt.Errorf("encoding what there is: %w", err)
+		return fmt.Errorf("encoding the state file: %w", err)
 	}
 	next := c.options.File + ".next"
 	if err := os.WriteFile(next, b, 0o600); err != nil {
-		return fmt.Errorf("writing what there is: %w", err)
+		return fmt.Errorf("writing the state file: %w", err)
 	}
 	if err := os.Rename(next, c.options.File); err != nil {
-		return fmt.Errorf("writing what there is: %w", err)
+		return fmt.Errorf("writing the state file: %w", err)
 	}
 	return nil
 }
 
-// Close ends all control planes; they are there again with the next cloud of the same file.
+// Close stops all control planes. They remain in the state file.
 func (c *Cloud) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

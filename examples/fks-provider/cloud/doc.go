@@ -1,4 +1,5 @@
-// Package cloud is the Foo Kubernetes Service: control planes that answer as API servers do, over TLS and with a token, and the
-// pieces of infrastructure that the service doesn't bring. It runs in this process, and what there is stands in a file, so that
-// a process that starts again serves the same control planes with the same certificates.
+// Package cloud simulates the Foo Kubernetes Service in this process. It provides control planes,
+// which are minimal API servers with TLS and token authentication, and infrastructure resources
+// such as bastion hosts. State is saved to a file, so a restarted process serves the same control
+// planes with the same certificates.
 package cloud

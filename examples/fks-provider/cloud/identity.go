@@ -14,22 +14,23 @@ import (
 	"time"
 )
 
-// identity is what a control plane proves itself with, and its administrator.
+// identity holds a control plane's TLS material and administrator token.
 type identity struct {
-	// CA, Certificate and Key in PEM.
+	// CA, Certificate and Key are PEM-encoded.
 	CA, Certificate, Key []byte
 	Token                string
 }
 
-// certified is how long certificates are good for: the example renews none.
+// certificateLifetime is long because this example does not renew certificates.
 const certified = 10 * 365 * 24 * time.Hour
 
-// newIdentity makes an authority, which is forgotten once it has signed, and a certificate for these names and addresses.
+// newIdentity creates a CA and a serving certificate for the given DNS names and IP addresses. The
+// CA key is discarded after signing.
 func newIdentity(id string, names []string) (identity, error) {
 	now := time.Now()
 	authority, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return identity{}, fmt.Errorf("making an authority: %w", err)
+		return identity{}, fmt.Errorf("creating the CA: %w", err)
 	}
 	ca := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: id}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(certified),
@@ -37,11 +38,11 @@ func newIdentity(id string, names []string) (identity, error) {
 	}
 	caDER, err := x509.CreateCertificate(rand.Reader, ca, ca, &authority.PublicKey, authority)
 	if err != nil {
-		return identity{}, fmt.Errorf("making an authority: %w", err)
+		return identity{}, fmt.Errorf("creating the CA: %w", err)
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return identity{}, fmt.Errorf("making a key: %w", err)
+		return identity{}, fmt.Errorf("generating the serving key: %w", err)
 	}
 	leaf := &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: id}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(certified),
@@ -56,7 +57,7 @@ func newIdentity(id string, names []string) (identity, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, leaf, ca, &key.PublicKey, authority)
 	if err != nil {
-		return identity{}, fmt.Errorf("making a certificate: %w", err)
+		return identity{}, fmt.Errorf("creating the serving certificate: %w", err)
 	}
 	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -72,7 +73,7 @@ func block(kind string, der []byte) []byte {
 func (i identity) tls() (*tls.Config, error) {
 	pair, err := tls.X509KeyPair(i.Certificate, i.Key)
 	if err != nil {
-		return nil, fmt.Errorf("reading its certificate: %w", err)
+		return nil, fmt.Errorf("loading the serving certificate: %w", err)
 	}
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, nil
 }

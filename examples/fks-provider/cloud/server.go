@@ -20,18 +20,19 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 )
 
-// server answers as an API server that has no Nodes: what Cluster API, and whoever probes it, asks first.
+// server imitates the API server of a cluster without Nodes. It implements just enough for Cluster
+// API and health probes.
 type server struct {
 	http  *http.Server
 	token string
 	id    string
 	done  chan struct{}
 	mu    sync.Mutex
-	// version of Kubernetes.
+	// version is the Kubernetes version, guarded by mu.
 	version string
 }
 
-// serve has a control plane listen and answer.
+// serve starts the API server of a control plane.
 func serve(r *record) (*server, error) {
 	config, err := r.Identity.tls()
 	if err != nil {
@@ -42,10 +43,9 @@ func serve(r *record) (*server, error) {
 		return nil, fmt.Errorf("listening: %w", err)
 	}
 	s := &server{token: r.Identity.Token, id: r.ID, version: r.Version, done: make(chan struct{})}
-	s.http = &http.Server{Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(io.Discard, "", 0)} // clients' handshakes that fail
+	s.http = &http.Server{Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(io.Discard, "", 0)} // Do not log failed TLS handshakes.
 	go func() {
 		defer close(s.done)
-		// It ends by close, and else the next call finds no control plane that answers.
 		if err := s.http.Serve(tls.NewListener(l, config)); !errors.Is(err, http.ErrServerClosed) {
 			l.Close()
 		}
@@ -54,7 +54,7 @@ func serve(r *record) (*server, error) {
 }
 
 func (s *server) close() {
-	s.http.Close() // its error says only that connections are closed
+	s.http.Close() // Close errors are not actionable.
 	<-s.done
 }
 
@@ -67,7 +67,7 @@ func (s *server) setVersion(v string) {
 func (s *server) handler() http.Handler {
 	open, closed := http.NewServeMux(), http.NewServeMux()
 	for _, path := range []string{"/livez", "/readyz", "/healthz"} {
-		open.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }) // whoever left asks again
+		open.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") })
 	}
 	open.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		s.mu.Lock()
@@ -85,7 +85,7 @@ func (s *server) handler() http.Handler {
 	closed.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		answer(w, http.StatusNotFound, failure(http.StatusNotFound, metav1.StatusReasonNotFound))
 	})
-	closed.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { // as Cluster API finds out whether it is reached
+	closed.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { // Cluster API probes this path.
 		answer(w, http.StatusOK, metav1.RootPaths{Paths: []string{"/api", "/api/v1", "/apis", "/livez", "/readyz", "/healthz", "/version"}})
 	})
 	closed.HandleFunc("GET /api", func(w http.ResponseWriter, _ *http.Request) {
@@ -110,16 +110,16 @@ func (s *server) handler() http.Handler {
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusOK)
-		if r.URL.Query().Get("sendInitialEvents") == "true" { // a list that is asked for as a watch ends with this
+		if r.URL.Query().Get("sendInitialEvents") == "true" { // A streaming list ends with a bookmark.
 			end := corev1.Node{TypeMeta: kinds("Node"), ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}
 			if err := json.NewEncoder(w).Encode(map[string]any{"type": watch.Bookmark, "object": end}); err != nil {
-				return // it has left
+				return // The client disconnected.
 			}
 		}
 		if err := http.NewResponseController(w).Flush(); err != nil {
-			return // it has left
+			return // The client disconnected.
 		}
-		<-r.Context().Done() // nothing ever happens
+		<-r.Context().Done() // There are never any Node events.
 	})
 	return open
 }
@@ -131,10 +131,10 @@ func failure(code int32, reason metav1.StatusReason) metav1.Status {
 func answer(w http.ResponseWriter, code int, what any) {
 	b, err := json.Marshal(what)
 	if err != nil {
-		http.Error(w, "encoding the answer: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "encoding the response: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(b) // whoever left asks again
+	_, _ = w.Write(b) // A write fails only if the client disconnected.
 }

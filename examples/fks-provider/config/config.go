@@ -1,4 +1,4 @@
-// Package config holds the CRDs of the Foo Kubernetes Service, generated from the packages below api, and the rights of fks-provider.
+// Package config embeds the generated CRDs and the RBAC manifests of fks-provider.
 package config
 
 import "embed"

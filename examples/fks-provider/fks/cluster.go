@@ -15,10 +15,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// clusters reconciles FKSClusters.
+// clusterReconciler reconciles FKSClusters.
 type clusters struct{ hub }
 
-// Reconcile has an FKSCluster's pieces be there, and says how far that is.
+// Reconcile syncs the cloud resources of an FKSCluster and updates its status.
 func (r *clusters) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &infrastructure.FKSCluster{}
 	if err := r.client.Get(ctx, req.NamespacedName, o); err != nil {
@@ -36,12 +36,13 @@ func (r *clusters) Reconcile(ctx context.Context, req reconcile.Request) (reconc
 	return reconcile.Result{RequeueAfter: r.Resync}, nil
 }
 
-// see takes the steps that can be taken; what came of them is in the object. An error is tried again.
+// sync creates or deletes the cloud resources and records the outcome in o.Status. The caller
+// writes the status.
 func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error {
 	say := func(status metav1.ConditionStatus, reason, message string) {
 		set(&o.Status.Conditions, o.Generation, infrastructure.ConditionReady, status, reason, message)
 	}
-	cluster, err := managed.Of(ctx, r.live, r.kinds, o) // step 1
+	cluster, err := managed.Of(ctx, r.live, r.kinds, o)
 	if err != nil {
 		return err
 	}
@@ -51,11 +52,11 @@ func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error 
 	}
 	set(&o.Status.Conditions, o.Generation, infrastructure.ConditionPaused, metav1.ConditionFalse, infrastructure.ReasonNotPaused, "")
 	if o.DeletionTimestamp != nil {
-		say(metav1.ConditionFalse, infrastructure.ReasonDeleting, "What was made is being deleted.")
+		say(metav1.ConditionFalse, infrastructure.ReasonDeleting, "The cloud resources are being deleted.")
 		return r.delete(ctx, o)
 	}
 	if cluster == nil {
-		say(metav1.ConditionFalse, infrastructure.ReasonWaitingForCluster, "No Cluster owns it: name it in spec.infrastructureRef of one.")
+		say(metav1.ConditionFalse, infrastructure.ReasonWaitingForCluster, "No Cluster owns this FKSCluster. Reference it in a Cluster's spec.infrastructureRef.")
 		return nil
 	}
 	if err := patch(ctx, r.client, o, func(o *infrastructure.FKSCluster) { controllerutil.AddFinalizer(o, Finalizer) }); err != nil {
@@ -70,10 +71,10 @@ func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error 
 		endpoint, err = r.piece(ctx, o, "endpoint", func(o *infrastructure.FKSCluster) *infrastructure.Piece { return o.Spec.Endpoint })
 	}
 	if err != nil {
-		say(metav1.ConditionFalse, infrastructure.ReasonCloudFailed, err.Error()+": it is tried again.")
+		say(metav1.ConditionFalse, infrastructure.ReasonCloudFailed, err.Error()+"; retrying.")
 		return err
 	}
-	if endpoint != nil { // step 4; without it the endpoint is the control plane's to make, and to publish
+	if endpoint != nil { // Otherwise the control plane creates and publishes the endpoint.
 		e := clusterv1.Endpoint{Host: endpoint.Endpoint.Addr().String(), Port: int32(endpoint.Endpoint.Port())}
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
 		var taken *managed.Taken
@@ -85,12 +86,13 @@ func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error 
 			return err
 		}
 	}
-	o.Status.Initialization, o.Status.Ready = &infrastructure.Initialization{Provisioned: true}, true // step 5
+	o.Status.Initialization, o.Status.Ready = &infrastructure.Initialization{Provisioned: true}, true
 	say(metav1.ConditionTrue, infrastructure.ReasonReady, "")
 	return nil
 }
 
-// piece has one be there, if it is wanted, and notes its ID.
+// ensureResource creates a cloud resource and records its ID in the spec. It returns nil if the
+// spec does not request the resource.
 func (r *clusters) piece(ctx context.Context, o *infrastructure.FKSCluster, what string, of func(*infrastructure.FKSCluster) *infrastructure.Piece) (*cloud.Piece, error) {
 	wanted := of(o)
 	if wanted == nil {
@@ -100,9 +102,9 @@ func (r *clusters) piece(ctx context.Context, o *infrastructure.FKSCluster, what
 		return r.Service.EnsurePiece(ctx, wanted.ID, pieceOwner(o, what))
 	})
 	if err != nil {
-		return nil, fmt.Errorf("making the %s: %w", what, err)
+		return nil, fmt.Errorf("creating the %s: %w", what, err)
 	}
-	return &p, patch(ctx, r.client, o, func(o *infrastructure.FKSCluster) { of(o).ID = p.ID }) // step 3
+	return &p, patch(ctx, r.client, o, func(o *infrastructure.FKSCluster) { of(o).ID = p.ID })
 }
 
 func pieceOwner(o *infrastructure.FKSCluster, what string) string { return string(o.UID) + "/" + what }

@@ -16,10 +16,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// controlPlanes reconciles FKSControlPlanes.
+// controlPlaneReconciler reconciles FKSControlPlanes.
 type controlPlanes struct{ hub }
 
-// Reconcile has a control plane be there as wanted, and says how far that is.
+// Reconcile syncs an FKSControlPlane to the cloud and updates its status.
 func (r *controlPlanes) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &controlplane.FKSControlPlane{}
 	if err := r.client.Get(ctx, req.NamespacedName, o); err != nil {
@@ -37,13 +37,14 @@ func (r *controlPlanes) Reconcile(ctx context.Context, req reconcile.Request) (r
 	return reconcile.Result{RequeueAfter: r.Resync}, nil
 }
 
-// see takes the steps that can be taken; what came of them is in the object. An error is tried again.
+// sync creates, updates or deletes the control plane and records the outcome in o.Status. The
+// caller writes the status.
 func (r *controlPlanes) see(ctx context.Context, o *controlplane.FKSControlPlane) error {
 	say := func(status metav1.ConditionStatus, reason, message string) {
 		set(&o.Status.Conditions, o.Generation, controlplane.ConditionAvailable, status, reason, message)
 	}
 	o.Status.ExternalManagedControlPlane = true
-	cluster, err := managed.Of(ctx, r.live, r.kinds, o) // step 1
+	cluster, err := managed.Of(ctx, r.live, r.kinds, o)
 	if err != nil {
 		return err
 	}
@@ -53,21 +54,21 @@ func (r *controlPlanes) see(ctx context.Context, o *controlplane.FKSControlPlane
 	}
 	set(&o.Status.Conditions, o.Generation, controlplane.ConditionPaused, metav1.ConditionFalse, controlplane.ReasonNotPaused, "")
 	if o.DeletionTimestamp != nil {
-		say(metav1.ConditionFalse, controlplane.ReasonDeleting, "It is being deleted.")
+		say(metav1.ConditionFalse, controlplane.ReasonDeleting, "The control plane is being deleted.")
 		return r.delete(ctx, o)
 	}
 	if cluster == nil {
-		say(metav1.ConditionFalse, controlplane.ReasonWaitingForCluster, "No Cluster owns it: name it in spec.controlPlaneRef of one.")
+		say(metav1.ConditionFalse, controlplane.ReasonWaitingForCluster, "No Cluster owns this FKSControlPlane. Reference it in a Cluster's spec.controlPlaneRef.")
 		return nil
 	}
 	its, has := cluster.Endpoint()
-	if o.Spec.ID == "" { // step 2; what is there already goes on
+	if o.Spec.ID == "" { // These prerequisites apply only to creation.
 		switch {
 		case !cluster.InfrastructureProvisioned():
-			say(metav1.ConditionFalse, controlplane.ReasonWaitingForInfrastructure, fmt.Sprintf("The infrastructure of Cluster %s isn't provisioned yet.", cluster.Name()))
+			say(metav1.ConditionFalse, controlplane.ReasonWaitingForInfrastructure, fmt.Sprintf("Waiting for the infrastructure of Cluster %s to be provisioned.", cluster.Name()))
 			return nil
 		case o.Spec.EndpointFrom == controlplane.FromCluster && !has:
-			say(metav1.ConditionFalse, controlplane.ReasonWaitingForEndpoint, fmt.Sprintf("Cluster %s has no endpoint yet, and spec.endpointFrom is Cluster: make a ClusterEndpoint.", cluster.Name()))
+			say(metav1.ConditionFalse, controlplane.ReasonWaitingForEndpoint, fmt.Sprintf("spec.endpointFrom is Cluster, but Cluster %s has no endpoint yet. Create a ClusterEndpoint.", cluster.Name()))
 			return nil
 		}
 	}
@@ -78,20 +79,20 @@ func (r *controlPlanes) see(ctx context.Context, o *controlplane.FKSControlPlane
 		return r.Service.EnsureControlPlane(ctx, o.Spec.ID, string(o.UID), specOf(o, its))
 	})
 	if errors.Is(err, cloud.ErrNotFound) {
-		say(metav1.ConditionFalse, controlplane.ReasonServiceFailed, fmt.Sprintf("Control plane %s isn't there any more: take spec.id away to have a new, empty one made.", o.Spec.ID))
+		say(metav1.ConditionFalse, controlplane.ReasonServiceFailed, fmt.Sprintf("Control plane %s no longer exists in the cloud. Remove spec.id to create a new, empty one.", o.Spec.ID))
 		return nil
 	}
 	if err != nil {
-		say(metav1.ConditionFalse, controlplane.ReasonServiceFailed, err.Error()+": it is tried again.")
-		return fmt.Errorf("making the control plane: %w", err)
+		say(metav1.ConditionFalse, controlplane.ReasonServiceFailed, err.Error()+"; retrying.")
+		return fmt.Errorf("ensuring the control plane: %w", err)
 	}
-	if err := patch(ctx, r.client, o, func(o *controlplane.FKSControlPlane) { o.Spec.ID = made.ID }); err != nil { // step 3
+	if err := patch(ctx, r.client, o, func(o *controlplane.FKSControlPlane) { o.Spec.ID = made.ID }); err != nil {
 		return err
 	}
 	return r.tell(ctx, o, cluster, made, its)
 }
 
-// specOf is what the service is to run.
+// cloudSpec converts an FKSControlPlane to the cloud's representation.
 func specOf(o *controlplane.FKSControlPlane, its clusterv1.Endpoint) cloud.Spec {
 	s := cloud.Spec{Version: o.Spec.Version}
 	at := o.Spec.Address
@@ -106,20 +107,21 @@ func specOf(o *controlplane.FKSControlPlane, its clusterv1.Endpoint) cloud.Spec 
 	}
 	if a, err := netip.ParseAddr(at.Host); err == nil {
 		s.Endpoint = netip.AddrPortFrom(a, uint16(at.Port))
-	} else { // a name is somebody's alias for what the service chooses
+	} else { // A DNS name is an alias for the address that the cloud allocates.
 		s.Names = append(s.Names, at.Host)
 	}
 	return s
 }
 
-// tell publishes the endpoint, if it is the service's, and the kubeconfig, and says that the control plane is there.
+// publish writes the kubeconfig Secret and, if the cloud created the endpoint, the ClusterEndpoint.
+// It then sets the Available condition.
 func (r *controlPlanes) tell(ctx context.Context, o *controlplane.FKSControlPlane, cluster *managed.Cluster, made cloud.ControlPlane, its clusterv1.Endpoint) error {
 	say := func(status metav1.ConditionStatus, reason, message string) {
 		set(&o.Status.Conditions, o.Generation, controlplane.ConditionAvailable, status, reason, message)
 	}
 	e := clusterv1.Endpoint{Host: made.Endpoint.Addr().String(), Port: int32(made.Endpoint.Port())}
 	switch {
-	case o.Spec.EndpointFrom != controlplane.FromCluster: // step 4
+	case o.Spec.EndpointFrom != controlplane.FromCluster:
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
 		var taken *managed.Taken
 		if errors.As(err, &taken) {
@@ -142,10 +144,10 @@ func (r *controlPlanes) tell(ctx context.Context, o *controlplane.FKSControlPlan
 		return nil
 	}
 	if !made.Running {
-		say(metav1.ConditionFalse, controlplane.ReasonPending, "The service hasn't started it yet.")
+		say(metav1.ConditionFalse, controlplane.ReasonPending, "Waiting for the cloud to start the control plane.")
 		return nil
 	}
-	o.Status.Initialization = &controlplane.Initialization{ControlPlaneInitialized: true} // step 5
+	o.Status.Initialization = &controlplane.Initialization{ControlPlaneInitialized: true}
 	o.Status.Initialized, o.Status.Ready = true, true
 	say(metav1.ConditionTrue, controlplane.ReasonAvailable, "")
 	return nil

@@ -1,3 +1,8 @@
-// Package fks has the controllers of FKSCluster and FKSControlPlane: what is wanted, as calls of the Foo Kubernetes Service. It is held
-// to the guideline for providers of clusters, docs/providers-of-clusters.md, step by step; comments have the steps' numbers.
+// Package fks implements the FKSCluster and FKSControlPlane controllers. Both follow the same
+// steps:
+//   - Wait until a Cluster owns the object and neither is paused.
+//   - Wait for any infrastructure or endpoint that the object depends on.
+//   - Create the cloud resource and record its ID in the spec.
+//   - Publish the endpoint as a ClusterEndpoint, if this object created it.
+//   - Report readiness to Cluster API.
 package fks

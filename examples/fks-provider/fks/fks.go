@@ -28,10 +28,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Finalizer holds an object until what was made for it is gone.
+// Finalizer blocks the deletion of an object until its cloud resources are deleted.
 const Finalizer = "fks.fairlead.dev/outside"
 
-// Service is what of the Foo Kubernetes Service is used.
+// Service is the part of the Foo Kubernetes Service API that the controllers use.
 type Service interface {
 	EnsureControlPlane(ctx context.Context, id, owner string, s cloud.Spec) (cloud.ControlPlane, error)
 	DeleteControlPlane(ctx context.Context, id, owner string) error
@@ -39,12 +39,12 @@ type Service interface {
 	DeletePiece(ctx context.Context, id, owner string) error
 }
 
-// Options of the controllers.
+// Options configures the controllers.
 type Options struct {
 	Service Service
-	// Timeout of each call of the service. Default: 30 s.
+	// Timeout limits each call to Service. It defaults to 30 seconds.
 	Timeout time.Duration
-	// Resync is how often an object is compared with what the service has. Default: 30 s.
+	// Resync is the interval between periodic reconciles. It defaults to 30 seconds.
 	Resync time.Duration
 }
 
@@ -53,13 +53,14 @@ func AddToScheme(s *runtime.Scheme) error {
 	return errors.Join(corev1.AddToScheme(s), clusterv1.AddToScheme(s), infrastructure.AddToScheme(s), controlplane.AddToScheme(s))
 }
 
-// Setup adds both controllers to a manager, whose scheme has the kinds of AddToScheme. Cluster API must be installed.
+// Setup adds both controllers to mgr, whose scheme must include the kinds from AddToScheme. Cluster
+// API must be installed.
 func Setup(mgr manager.Manager, o Options) error {
 	o.Timeout, o.Resync = cmp.Or(o.Timeout, 30*time.Second), cmp.Or(o.Resync, 30*time.Second)
 	h := hub{Options: o, client: mgr.GetClient(), live: mgr.GetAPIReader(), kinds: mgr.GetRESTMapper()}
 	m, err := h.kinds.RESTMapping(managed.ClusterKind)
 	if err != nil {
-		return fmt.Errorf("looking for Cluster API's Clusters: %w; install Cluster API first", err)
+		return fmt.Errorf("discovering the Cluster kind: %w; install Cluster API first", err)
 	}
 	cluster := &unstructured.Unstructured{}
 	cluster.SetGroupVersionKind(m.GroupVersionKind)
@@ -69,21 +70,20 @@ func Setup(mgr manager.Manager, o Options) error {
 	)
 }
 
-// hub is what both controllers reach.
+// base holds the options and clients that both controllers share.
 type hub struct {
 	Options
 	client client.Client
-	// live reads from the API server itself: what decides whether anything may be done outside.
+	// live bypasses the cache, so that stale data cannot trigger changes in the cloud.
 	live  client.Reader
 	kinds meta.RESTMapper
 }
 
-// retries of what failed: ever more slowly, up to two minutes.
 func retries() controller.Options {
 	return controller.Options{MaxConcurrentReconciles: 8, RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](500*time.Millisecond, 2*time.Minute)}
 }
 
-// ofCluster are the objects that a Cluster owns, of one kind.
+// mapCluster maps a Cluster to the objects of list's kind that it owns.
 func (h hub) ofCluster(list client.ObjectList) handler.MapFunc {
 	return func(ctx context.Context, c client.Object) []reconcile.Request {
 		all, ok := list.DeepCopyObject().(client.ObjectList)
@@ -91,7 +91,7 @@ func (h hub) ofCluster(list client.ObjectList) handler.MapFunc {
 			return nil
 		}
 		if err := h.client.List(ctx, all, client.InNamespace(c.GetNamespace())); err != nil {
-			return nil // the cache has ended; else the next resync finds it
+			return nil // The next resync covers the missed event.
 		}
 		var out []reconcile.Request
 		if err := meta.EachListItem(all, func(x runtime.Object) error {
@@ -106,27 +106,26 @@ func (h hub) ofCluster(list client.ObjectList) handler.MapFunc {
 	}
 }
 
-// bounded bounds a call of the service.
 func bounded[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return f(ctx)
 }
 
-// patch changes an object's metadata and spec, if that changes anything, and if it is still what was read. What its status has, that isn't
-// written yet, it keeps.
+// patch applies change to the metadata and spec of o with an optimistic lock. It skips no-op writes
+// and preserves unsaved changes to the status of o.
 func patch[T client.Object](ctx context.Context, c client.Client, o T, change func(T)) error {
 	next, ok := o.DeepCopyObject().(T)
 	before, ok2 := o.DeepCopyObject().(T)
 	if !ok || !ok2 {
-		return fmt.Errorf("the deep copy of %T is a %T: generate its deep copies anew", o, o.DeepCopyObject())
+		return fmt.Errorf("DeepCopyObject of %T returned %T; regenerate the deepcopy functions", o, o.DeepCopyObject())
 	}
 	change(next)
 	if equality.Semantic.DeepEqual(before, next) {
 		return nil
 	}
 	if err := c.Patch(ctx, next, client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})); err != nil {
-		return fmt.Errorf("writing it: %w", err)
+		return fmt.Errorf("patching the object: %w", err)
 	}
 	change(o)
 	o.SetResourceVersion(next.GetResourceVersion())
@@ -134,7 +133,7 @@ func patch[T client.Object](ctx context.Context, c client.Client, o T, change fu
 	return nil
 }
 
-// writeStatus writes what differs from how the object was.
+// writeStatus patches the status of o if it differs from before.
 func writeStatus(ctx context.Context, c client.Client, before, o client.Object) error {
 	if equality.Semantic.DeepEqual(before, o) {
 		return nil
@@ -145,17 +144,16 @@ func writeStatus(ctx context.Context, c client.Client, before, o client.Object) 
 	return nil
 }
 
-// letGo takes the finalizer off.
 func letGo[T client.Object](ctx context.Context, c client.Client, o T) error {
 	return client.IgnoreNotFound(patch(ctx, c, o, func(o T) { controllerutil.RemoveFinalizer(o, Finalizer) }))
 }
 
-// set sets a condition.
 func set(all *[]metav1.Condition, generation int64, kind string, status metav1.ConditionStatus, reason, message string) {
 	meta.SetStatusCondition(all, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: generation})
 }
 
-// builderOf is what both controllers share: an object is looked at when it changes, its ClusterEndpoint or the Cluster that owns it.
+// newBuilder returns a controller builder that watches objects of o's kind, their ClusterEndpoints
+// and their owning Clusters.
 func builderOf(mgr manager.Manager, cluster client.Object, h hub, o client.Object, list client.ObjectList) *builder.Builder {
 	return builder.ControllerManagedBy(mgr).For(o).Owns(&clusterv1.ClusterEndpoint{}).
 		Watches(cluster, handler.EnqueueRequestsFromMapFunc(h.ofCluster(list))).WithOptions(retries())

@@ -18,14 +18,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// What Cluster API's contract says of the Secret with a Cluster's kubeconfig.
+// The Cluster API contract defines the name, type and key of the kubeconfig Secret.
 const (
 	kubeconfigSuffix = "-kubeconfig"
 	kubeconfigType   = corev1.SecretType("cluster.x-k8s.io/secret")
 	kubeconfigKey    = "value"
 )
 
-// kubeconfig has the Secret be there from which Cluster API reaches the control plane. Not "": why it isn't.
+// ensureKubeconfig writes the Secret that Cluster API uses to reach the control plane. If the
+// Secret exists and o does not own it, ensureKubeconfig returns a message that describes the
+// conflict.
 func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSControlPlane, cluster string, made cloud.ControlPlane, e clusterv1.Endpoint) (string, error) {
 	text, err := kubeconfigOf(cluster, made, e)
 	if err != nil {
@@ -40,7 +42,7 @@ func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSContr
 	if there {
 		ref := metav1.GetControllerOf(s)
 		if ref == nil || ref.Kind != "FKSControlPlane" || ref.Name != o.Name {
-			return fmt.Sprintf("Secret %s is there, and not this control plane's: delete it, and it is made anew.", s.Name), nil
+			return fmt.Sprintf("Secret %s exists but is not owned by this FKSControlPlane. Delete it so that the provider can recreate it.", s.Name), nil
 		}
 		if ref.UID == o.UID && bytes.Equal(s.Data[kubeconfigKey], text) && s.Labels[clusterv1.ClusterNameLabel] == cluster {
 			return "", nil
@@ -52,7 +54,7 @@ func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSContr
 	}
 	s.Labels[clusterv1.ClusterNameLabel] = cluster
 	ref := metav1.NewControllerRef(o, controlplane.GroupVersion.WithKind("FKSControlPlane"))
-	ref.BlockOwnerDeletion = nil // for which one must be allowed to write the owner's finalizers
+	ref.BlockOwnerDeletion = nil // Setting it requires permission to update the owner's finalizers.
 	s.OwnerReferences = []metav1.OwnerReference{*ref}
 	s.Data = map[string][]byte{kubeconfigKey: text}
 	if there {
@@ -67,7 +69,7 @@ func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSContr
 	return "", nil
 }
 
-// kubeconfigOf is complete in itself.
+// buildKubeconfig returns a kubeconfig with the CA certificate and token embedded.
 func kubeconfigOf(cluster string, made cloud.ControlPlane, e clusterv1.Endpoint) ([]byte, error) {
 	user := cluster + "-admin"
 	text, err := clientcmd.Write(clientcmdapi.Config{

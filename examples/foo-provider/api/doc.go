@@ -1,4 +1,4 @@
-// Package api holds FooLoadBalancer, a provider kind: the contract's fields, and one of its own.
+// Package api defines the FooLoadBalancer and FooLoadBalancerTemplate API types.
 //
 // +kubebuilder:object:generate=true
 // +groupName=infrastructure.cluster.x-k8s.io

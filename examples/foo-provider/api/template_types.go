@@ -2,7 +2,7 @@ package api
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// FooLoadBalancerTemplate is what a class makes FooLoadBalancers from.
+// FooLoadBalancerTemplate is a template that a LoadBalancerClass uses to create FooLoadBalancers.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion
@@ -23,7 +23,8 @@ type FooLoadBalancerTemplateSpec struct {
 	Template FooLoadBalancerTemplateResource `json:"template"`
 }
 
-// FooLoadBalancerTemplateResource is the FooLoadBalancer to make. Leave endpoint and id out: each has its own.
+// FooLoadBalancerTemplateResource describes the FooLoadBalancer to create. Omit spec.endpoint and
+// spec.id, which are unique to each load balancer.
 type FooLoadBalancerTemplateResource struct {
 	// +optional
 	Metadata TemplateMeta `json:"metadata,omitempty"`
@@ -31,7 +32,7 @@ type FooLoadBalancerTemplateResource struct {
 	Spec FooLoadBalancerSpec `json:"spec,omitempty"`
 }
 
-// TemplateMeta are labels and annotations of what is made.
+// TemplateMeta holds the labels and annotations for objects created from a template.
 type TemplateMeta struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64

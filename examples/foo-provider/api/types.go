@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// GroupVersion of the kinds in this package.
+// GroupVersion is the API group and version of the kinds in this package.
 var GroupVersion = schema.GroupVersion{Group: "infrastructure.cluster.x-k8s.io", Version: "v1beta1"}
 
 // AddToScheme adds the kinds of this package to a scheme.
@@ -17,16 +17,17 @@ func AddToScheme(s *runtime.Scheme) error {
 	return nil
 }
 
-// FooLoadBalancerSpec is the contract's, and what only Foo knows.
+// FooLoadBalancerSpec extends the spec that all providers share with Foo-specific settings.
 type FooLoadBalancerSpec struct {
 	contract.Spec `json:",inline"`
-	// Connections that may be open at once; the next ones are refused. Default: any number.
+	// maxConnections limits concurrent connections; additional connections are closed. The default,
+	// 0, means no limit.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	MaxConnections int64 `json:"maxConnections,omitempty"`
 }
 
-// FooLoadBalancerStatus is the contract's.
+// FooLoadBalancerStatus is the observed state of a FooLoadBalancer.
 type FooLoadBalancerStatus struct {
 	contract.Status `json:",inline"`
 }
@@ -56,7 +57,7 @@ type FooLoadBalancer struct {
 	Status FooLoadBalancerStatus `json:"status,omitempty"`
 }
 
-// Contract returns what the controller of all providers reads and writes.
+// Contract implements provider.Object.
 func (f *FooLoadBalancer) Contract() (*contract.Spec, *contract.Status) {
 	return &f.Spec.Spec, &f.Status.Status
 }

@@ -1,5 +1,6 @@
-// Package balancer is the Foo cloud: load balancers for TCP that really carry connections, in this process. What they are
-// told takes a while to apply, as in a real cloud, and each call can be made to fail.
+// Package balancer simulates the Foo cloud with working TCP load balancers that run in this
+// process. Target changes can be delayed, as in a real cloud, and every call supports fault
+// injection.
 package balancer
 
 import (
@@ -12,51 +13,52 @@ import (
 	"time"
 )
 
-// Options of a cloud.
+// Options configures a Cloud.
 type Options struct {
-	// Addresses that load balancers get, where they ask for none; the first free one is taken.
+	// Addresses is the range to allocate from when a load balancer does not request an address.
 	Addresses netip.Prefix
-	// ApplyDelay is how long members take to be as they were told. It may be changed by SetApplyDelay.
+	// ApplyDelay is how long target changes take to apply. SetApplyDelay overrides it.
 	ApplyDelay time.Duration
-	// CheckEvery is the time between two checks of a member. Default: 500 ms.
+	// CheckInterval is the time between health checks of a target. It defaults to 500ms.
 	CheckEvery time.Duration
 }
 
-// Spec is what a load balancer is made from.
+// Spec is the desired state of a load balancer.
 type Spec struct {
-	// Address to listen at; the zero one: one of the cloud's.
+	// Address is the listen address. If it is zero, the cloud allocates one.
 	Address netip.Addr
 	Ports   []Port
-	// MaxConnections that may be open at once; 0: any number.
+	// MaxConnections limits concurrent connections. Zero means no limit.
 	MaxConnections int64
 }
 
-// Port is one that a load balancer listens at, and the members'.
+// Port maps a listen port to a target port.
 type Port struct{ Port, Target uint16 }
 
-// Member is a host that connections go to.
+// Target is a host that receives connections.
 type Member struct {
 	Address string
-	// Draining: it gets no new connection. One that isn't there any more loses those that it has.
+	// Draining stops new connections to the target. Open connections are closed only when the target
+	// is removed.
 	Draining bool
 }
 
-// Seen is a member as it is.
+// TargetInfo is the current state of a target.
 type Seen struct {
 	Address string
-	// Applied: it is in use as a member, serving or draining. Else that is to come.
+	// Applied is false while a new target waits for the apply delay.
 	Applied, Draining, Healthy bool
 	Connections                int64
 }
 
-// Info is a load balancer as it is.
+// Info is the current state of a load balancer.
 type Info struct {
 	ID, Owner string
 	Spec      Spec
 	Members   []Seen
 }
 
-// ErrNotFound says that there is no such load balancer.
+// ErrNotFound is returned when a load balancer does not exist.
 var ErrNotFound = errors.New("no such load balancer")
 
 // Cloud holds load balancers. It is safe for concurrent use.
@@ -65,13 +67,13 @@ type Cloud struct {
 	mu      sync.Mutex
 	delay   time.Duration
 	faults  map[string]Fault
-	// changed is closed when the faults are set anew.
+	// changed is closed and replaced by SetFaults to wake hanging calls.
 	changed chan struct{}
 	all     map[string]*loadBalancer
 	number  int
 }
 
-// New returns a cloud without load balancers. Close ends it.
+// New returns an empty Cloud. The caller must call Close.
 func New(o Options) *Cloud {
 	if o.CheckEvery == 0 {
 		o.CheckEvery = 500 * time.Millisecond
@@ -79,14 +81,14 @@ func New(o Options) *Cloud {
 	return &Cloud{options: o, delay: o.ApplyDelay, all: map[string]*loadBalancer{}, changed: make(chan struct{})}
 }
 
-// SetApplyDelay says how long the next changes of members take.
+// SetApplyDelay sets the delay for subsequent target changes.
 func (c *Cloud) SetApplyDelay(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.delay = d
 }
 
-// find is the one of an ID, or of an owner if that is empty; c.mu is held.
+// find looks up a load balancer by ID, or by owner if id is empty. The caller must hold c.mu.
 func (c *Cloud) find(id, owner string) *loadBalancer {
 	if id != "" {
 		return c.all[id]
@@ -99,7 +101,7 @@ func (c *Cloud) find(id, owner string) *loadBalancer {
 	return nil
 }
 
-// Get returns a load balancer by its ID, or that of an owner if the ID is empty.
+// Get looks up a load balancer by ID, or by owner if id is empty.
 func (c *Cloud) Get(id, owner string) (Info, error) {
 	f, err := c.failing("Get")
 	if err != nil {
@@ -117,7 +119,7 @@ func (c *Cloud) Get(id, owner string) (Info, error) {
 	return l.info(), nil
 }
 
-// Ensure makes the load balancer of an ID or owner be as the spec says; without an ID it makes one where the owner has none.
+// Ensure updates a load balancer to match s. It creates one if id is empty and the owner has none.
 func (c *Cloud) Ensure(id, owner string, s Spec) (Info, error) {
 	f, err := c.failing("Ensure")
 	if err != nil {
@@ -151,7 +153,7 @@ func (c *Cloud) Ensure(id, owner string, s Spec) (Info, error) {
 	return l.info(), nil
 }
 
-// make adds a load balancer that listens; c.mu is held.
+// create adds and starts a load balancer. The caller must hold c.mu.
 func (c *Cloud) make(owner string, s Spec) (*loadBalancer, error) {
 	l := newLoadBalancer(fmt.Sprintf("foo-%d", c.number+1), owner, c.options.CheckEvery)
 	if err := c.place(l, s); err != nil {
@@ -163,7 +165,8 @@ func (c *Cloud) make(owner string, s Spec) (*loadBalancer, error) {
 	return l, nil
 }
 
-// place has a new load balancer listen, at the address that it asks for or the first one that is free.
+// bind opens the listeners of a new load balancer on the requested address, or on the first free
+// one.
 func (c *Cloud) place(l *loadBalancer, s Spec) error {
 	if s.Address.IsValid() {
 		return l.listen(s)
@@ -175,10 +178,10 @@ func (c *Cloud) place(l *loadBalancer, s Spec) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("no address of %s is free: %w", c.options.Addresses, last)
+	return fmt.Errorf("no free address in %s: %w", c.options.Addresses, last)
 }
 
-// SetMembers has the members be those, some time later.
+// SetTargets replaces the targets of a load balancer after the apply delay.
 func (c *Cloud) SetMembers(id string, members []Member) error {
 	f, err := c.failing("SetMembers")
 	if err != nil {
@@ -201,7 +204,7 @@ func (c *Cloud) SetMembers(id string, members []Member) error {
 	return nil
 }
 
-// Delete ends a load balancer and its connections.
+// Delete removes a load balancer and closes its connections.
 func (c *Cloud) Delete(id, owner string) error {
 	f, err := c.failing("Delete")
 	if err != nil || f == Forgets {
@@ -223,7 +226,7 @@ func (c *Cloud) Delete(id, owner string) error {
 	return nil
 }
 
-// Close ends all load balancers.
+// Close stops all load balancers.
 func (c *Cloud) Close() {
 	c.mu.Lock()
 	all := c.all

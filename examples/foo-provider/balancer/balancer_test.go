@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// answer listens, and tells each connection its name until the client goes. It returns its port.
+// startBackend starts a server that sends name on each connection and keeps it open. It returns the
+// port.
 func answer(t *testing.T, address, name string, port uint16) uint16 {
 	t.Helper()
 	l, err := net.Listen("tcp", hostPort(address, port))
@@ -22,12 +23,12 @@ func answer(t *testing.T, address, name string, port uint16) uint16 {
 		for {
 			c, err := l.Accept()
 			if err != nil {
-				return // the test ends
+				return
 			}
 			go func() {
 				defer c.Close()
 				if _, err := io.WriteString(c, name); err == nil {
-					_, _ = io.Copy(io.Discard, c) // until the client goes
+					_, _ = io.Copy(io.Discard, c) // Wait for the client to disconnect.
 				}
 			}()
 		}
@@ -51,7 +52,7 @@ func eventually(t *testing.T, what string, f func() error) {
 	}
 }
 
-// ask connects, and returns who answers, and the connection.
+// connect dials the load balancer and returns the backend's name and the open connection.
 func ask(i Info) (string, net.Conn, error) {
 	c, err := net.Dial("tcp", hostPort(i.Spec.Address.String(), i.Spec.Ports[0].Port))
 	if err != nil {
@@ -64,7 +65,7 @@ func ask(i Info) (string, net.Conn, error) {
 	return string(b), c, nil
 }
 
-// freePort returns one that nobody listens at, at this moment.
+// freePort returns a port that is currently unused.
 func freePort(t *testing.T, address string) uint16 {
 	t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(address, "0"))
@@ -86,7 +87,7 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := c.Ensure("", "owner", spec); err != nil || again.ID != i.ID {
-		t.Fatalf("asked again for the same owner, it returns %q, %v", again.ID, err)
+		t.Fatalf("second Ensure() = %q, %v, want the same ID", again.ID, err)
 	}
 	set := func(members ...Member) {
 		t.Helper()
@@ -96,7 +97,7 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 	}
 	set(Member{Address: "127.0.0.1"}, Member{Address: "127.0.0.2"})
 	open := map[string]net.Conn{}
-	eventually(t, "both to answer", func() error {
+	eventually(t, "a connection to each target", func() error {
 		who, conn, err := ask(i)
 		if err == nil && open[who] != nil {
 			err = conn.Close()
@@ -104,7 +105,7 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 			open[who] = conn
 		}
 		if len(open) < 2 {
-			return errors.Join(err, errors.New("not both have"))
+			return errors.Join(err, errors.New("reached fewer than two targets"))
 		}
 		return err
 	})
@@ -112,26 +113,26 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 	for range 20 {
 		who, conn, err := ask(i)
 		if err != nil || who != "a" {
-			t.Fatalf("%q answers, %v, while b drains", who, err)
+			t.Fatalf("got backend %q, %v, want a while b is draining", who, err)
 		}
 		if err := conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if i, err = c.Get(i.ID, ""); err != nil || i.Members[1].Connections != 1 || !i.Members[1].Draining {
-		t.Fatalf("it is %+v, %v: b drains with one connection", i, err)
+		t.Fatalf("Get() = %+v, %v, want b draining with one connection", i, err)
 	}
 	set(Member{Address: "127.0.0.1"})
 	if _, err := open["b"].Read(make([]byte, 1)); err == nil {
-		t.Error("a connection to b goes on, though b is no member any more")
+		t.Error("connection to b is still open after b was removed")
 	}
-	spec.MaxConnections = 1 // that of a
+	spec.MaxConnections = 1 // The open connection to a uses up the limit.
 	if _, err := c.Ensure(i.ID, "", spec); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the bound on connections", func() error {
+	eventually(t, "the connection limit to apply", func() error {
 		if _, conn, err := ask(i); err == nil {
-			return errors.Join(errors.New("a second one is carried"), conn.Close())
+			return errors.Join(errors.New("a second connection was accepted"), conn.Close())
 		}
 		return nil
 	})
@@ -139,7 +140,7 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Get("", "owner"); !errors.Is(err, ErrNotFound) {
-		t.Errorf("after its deletion Get returns %v", err)
+		t.Errorf("Get() after Delete() = %v, want ErrNotFound", err)
 	}
 }
 
@@ -154,16 +155,16 @@ func TestMembersApplyLaterAndCallsFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	if i, err = c.Get(i.ID, ""); err != nil || len(i.Members) != 1 || i.Members[0].Applied {
-		t.Errorf("it is %+v, %v: its member is to come", i, err)
+		t.Errorf("Get() = %+v, %v, want one pending target", i, err)
 	}
 	c.SetApplyDelay(0)
 	if err := c.SetMembers(i.ID, []Member{{Address: "127.0.0.1"}, {Address: "127.0.0.2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if i, err = c.Get(i.ID, ""); err != nil || slices.ContainsFunc(i.Members, func(m Seen) bool { return !m.Applied }) {
-		t.Errorf("it is %+v, %v: both apply at once", i, err)
+		t.Errorf("Get() = %+v, %v, want both targets applied", i, err)
 	}
 	if _, err := c.Ensure("", "another", Spec{Ports: i.Spec.Ports}); err == nil {
-		t.Error("a second one has the only address and the same port")
+		t.Error("Ensure() succeeded although the only address and port are in use")
 	}
 }

@@ -10,42 +10,44 @@ import (
 	"time"
 )
 
-// Fault is how a call fails.
+// Fault is a failure mode that can be injected into a Cloud method.
 type Fault string
 
-// Faults of a call.
+// Supported faults.
 const (
-	// Refuses: it says that it won't, with ErrRefused.
+	// FaultReject makes the call return ErrRejected.
 	Refuses Fault = "refuses"
-	// Fails: it fails, and may go well later; over HTTP a 500.
+	// FaultFail makes the call return a transient error (status 500 over HTTP).
 	Fails Fault = "fails"
-	// Hangs: it doesn't return before the fault is over.
+	// FaultHang blocks the call until the fault is cleared.
 	Hangs Fault = "hangs"
-	// Halves: it does half of what it should, or all of it, and then fails. SetMembers takes in or out every other one.
+	// FaultPartial makes the call fail after doing some or all of its work. SetTargets applies every
+	// other change.
 	Halves Fault = "halves"
-	// Forgets: it says that it is done, and does nothing; Get finds nothing.
+	// FaultIgnore makes the call succeed without doing anything. Get returns ErrNotFound.
 	Forgets Fault = "forgets"
 )
 
-// ErrRefused says that the cloud won't do a thing, however often it is asked.
-var ErrRefused = errors.New("the cloud refuses this: its faults are set so")
+// ErrRejected is a permanent error that retrying does not fix.
+var ErrRefused = errors.New("injected fault: the cloud rejected the request")
 
 var (
-	errFails = errors.New("the cloud failed: its faults are set so")
-	errHalf  = errors.New("the cloud failed when it was half done: its faults are set so")
+	errFails = errors.New("injected fault: the request failed")
+	errHalf  = errors.New("injected fault: the request was only partially applied")
 )
 
-// calls that can fail.
+// calls lists the methods that support fault injection.
 var calls = []string{"Get", "Ensure", "SetMembers", "Delete"}
 
-// SetFaults says how calls fail, by their names (Get, Ensure, SetMembers, Delete); nil: none does. A call that hangs goes on by the new ones.
+// SetFaults replaces the injected faults, keyed by method name (Get, Ensure, SetTargets or Delete).
+// A nil map clears them. Hanging calls resume under the new settings.
 func (c *Cloud) SetFaults(faults map[string]Fault) error {
 	for call, f := range faults {
 		if !slices.Contains(calls, call) {
-			return fmt.Errorf("faults: there is no call %q: it is one of %q", call, calls)
+			return fmt.Errorf("faults: unknown method %q, must be one of %q", call, calls)
 		}
 		if !slices.Contains([]Fault{Refuses, Fails, Hangs, Halves, Forgets}, f) {
-			return fmt.Errorf("faults: %s: there is no fault %q", call, f)
+			return fmt.Errorf("faults: %s: unknown fault %q", call, f)
 		}
 	}
 	c.mu.Lock()
@@ -56,7 +58,8 @@ func (c *Cloud) SetFaults(faults map[string]Fault) error {
 	return nil
 }
 
-// failing is how a call fails now; what fails it before anything is done is the error.
+// injectFault returns the fault set for a method, and an error if the method must fail immediately.
+// It blocks while the fault is FaultHang.
 func (c *Cloud) failing(call string) (Fault, error) {
 	for {
 		c.mu.Lock()
@@ -75,7 +78,7 @@ func (c *Cloud) failing(call string) (Fault, error) {
 	}
 }
 
-// half is what comes of a change of members that is half applied: of those that differ from what was told before, every other one.
+// partialUpdate returns the targets that result from applying only every other requested change.
 func (l *loadBalancer) half(members []Member) []Member {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +94,7 @@ func (l *loadBalancer) half(members []Member) []Member {
 			continue
 		}
 		if changes++; changes%2 == 0 {
-			out = append(out, m) // as it was
+			out = append(out, m) // Skip this change.
 		} else if i >= 0 {
 			out = append(out, members[i])
 		}
@@ -107,14 +110,15 @@ func (l *loadBalancer) half(members []Member) []Member {
 	return out
 }
 
-// Settings are what a cloud's control address shows and takes.
+// Settings is the request and response body of the fault injection API.
 type Settings struct {
-	// ApplyDelay as Go writes durations, such as 5s.
+	// ApplyDelay is a Go duration, such as 5s.
 	ApplyDelay string           `json:"applyDelay"`
 	Faults     map[string]Fault `json:"faults,omitempty"`
 }
 
-// Control answers at the control address: GET shows the settings, PUT sets all of them. Whoever reaches it may break the cloud.
+// Control returns the handler of the unauthenticated fault injection API. GET returns the Settings,
+// and PUT replaces them.
 func (c *Cloud) Control() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
@@ -126,7 +130,7 @@ func (c *Cloud) Control() http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(append(b, '\n')) // whoever left asks again
+		_, _ = w.Write(append(b, '\n')) // A write fails only if the client disconnected.
 	})
 	mux.HandleFunc("PUT /{$}", func(w http.ResponseWriter, r *http.Request) {
 		var s Settings
@@ -138,7 +142,7 @@ func (c *Cloud) Control() http.Handler {
 		}
 		delay, err := time.ParseDuration(s.ApplyDelay)
 		if err != nil || delay < 0 {
-			http.Error(w, fmt.Sprintf("applyDelay: %q is no duration: write it as 5s", s.ApplyDelay), http.StatusBadRequest)
+			http.Error(w, fmt.Sprintf("applyDelay: invalid duration %q; use a value such as 5s", s.ApplyDelay), http.StatusBadRequest)
 			return
 		}
 		if err := c.SetFaults(s.Faults); err != nil {

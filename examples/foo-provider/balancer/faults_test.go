@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// put sends settings to a control address, and returns the status and what it says.
+// put sends settings to the fault injection API and returns the status code and body.
 func put(t *testing.T, url, settings string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, url, strings.NewReader(settings))
@@ -44,12 +44,12 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	spec := Spec{Ports: []Port{{freePort(t, "127.0.0.5"), 1}}}
 	set(`{"Ensure":"halves"}`)
 	if _, err := c.Ensure("", "owner", spec); !errors.Is(err, errHalf) {
-		t.Fatalf("Ensure returns %v", err)
+		t.Fatalf("Ensure() = %v, want errPartial", err)
 	}
 	set(`{}`)
 	i, err := c.Ensure("", "owner", spec)
 	if err != nil || i.ID != "foo-1" {
-		t.Fatalf("the one that was made is %q, %v", i.ID, err)
+		t.Fatalf("Ensure() = %q, %v, want foo-1", i.ID, err)
 	}
 	members := func(want string) {
 		t.Helper()
@@ -59,31 +59,31 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 			got += fmt.Sprintf("%s:%v ", m.Address, m.Draining)
 		}
 		if err != nil || strings.TrimSpace(got) != want {
-			t.Errorf("members are %q, %v, not %q", got, err, want)
+			t.Errorf("targets = %q, %v, want %q", got, err, want)
 		}
 	}
 	one, two := Member{Address: "127.0.0.1"}, Member{Address: "127.0.0.2"}
 	set(`{"SetMembers":"halves"}`)
 	if err := c.SetMembers(i.ID, []Member{one, two}); !errors.Is(err, errHalf) {
-		t.Errorf("SetMembers returns %v", err)
+		t.Errorf("SetTargets() = %v, want errPartial", err)
 	}
 	members("127.0.0.1:false")
 	set(`{"SetMembers":"forgets","Get":"fails"}`)
 	if err := c.SetMembers(i.ID, []Member{two}); err != nil {
-		t.Errorf("SetMembers returns %v", err)
+		t.Errorf("SetTargets() = %v, want nil", err)
 	}
 	if _, err := c.Get(i.ID, ""); !errors.Is(err, errFails) {
-		t.Errorf("Get returns %v", err)
+		t.Errorf("Get() = %v, want errTransient", err)
 	}
 	set(`{"Get":"forgets","Ensure":"forgets","Delete":"refuses"}`)
 	if _, err := c.Get(i.ID, ""); !errors.Is(err, ErrNotFound) {
-		t.Errorf("Get returns %v", err)
+		t.Errorf("Get() = %v, want ErrNotFound", err)
 	}
 	if same, err := c.Ensure(i.ID, "", Spec{}); err != nil || len(same.Spec.Ports) != 1 {
-		t.Errorf("Ensure does it all the same: %+v, %v", same, err)
+		t.Errorf("Ensure() = %+v, %v, want the ports unchanged", same, err)
 	}
 	if err := c.Delete(i.ID, ""); !errors.Is(err, ErrRefused) {
-		t.Errorf("Delete returns %v", err)
+		t.Errorf("Delete() = %v, want ErrRejected", err)
 	}
 	set(`{}`)
 	members("127.0.0.1:false")
@@ -92,12 +92,12 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	go func() { done <- c.SetMembers(i.ID, []Member{two}) }()
 	select {
 	case err := <-done:
-		t.Errorf("SetMembers doesn't hang, and returns %v", err)
+		t.Errorf("SetTargets() = %v, want it to hang", err)
 	default:
 	}
 	set(`{}`)
 	if err := <-done; err != nil {
-		t.Errorf("once it doesn't hang, SetMembers returns %v", err)
+		t.Errorf("SetTargets() after clearing the fault = %v, want nil", err)
 	}
 	members("127.0.0.2:false")
 	resp, err := http.Get(control.URL)
@@ -106,7 +106,7 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	if b, err := io.ReadAll(resp.Body); err != nil || string(b) != `{"applyDelay":"0s"}`+"\n" {
-		t.Errorf("the settings are %s, %v", b, err)
+		t.Errorf("settings = %s, %v, want no delay and no faults", b, err)
 	}
 	for _, wrong := range []string{`{`, `{"applyDelay":"x"}`, `{"applyDelay":"-1s"}`, `{"applyDelay":"1s","faults":{"Set":"fails"}}`, `{"applyDelay":"1s","faults":{"Get":"x"}}`, `{"what":1}`} {
 		if code, said := put(t, control.URL, wrong); code != http.StatusBadRequest || said == "" {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// dialTimeout bounds a connection to a member, and a check.
+// dialTimeout limits connection attempts to targets, including health checks.
 const dialTimeout = 2 * time.Second
 
 type loadBalancer struct {
@@ -26,7 +26,7 @@ type loadBalancer struct {
 	mu        sync.Mutex
 	spec      Spec
 	listeners map[Port]net.Listener
-	// told is what the members are to be, from when on; members is what they are.
+	// desired is applied to targets when applyTimer fires.
 	told    []Member
 	due     *time.Timer
 	members map[string]*member
@@ -46,7 +46,7 @@ func newLoadBalancer(id, owner string, every time.Duration) *loadBalancer {
 	return l
 }
 
-// listen has it listen as the spec says. Ports that stay are not touched.
+// listen opens and closes listeners to match s. Unchanged listeners stay open.
 func (l *loadBalancer) listen(s Spec) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,7 +66,7 @@ func (l *loadBalancer) listen(s Spec) error {
 	}
 	for p, listener := range l.listeners {
 		if !slices.Contains(s.Ports, p) || opened[p] != nil {
-			listener.Close() // its error says only that it is closed
+			listener.Close()
 			delete(l.listeners, p)
 		}
 	}
@@ -82,13 +82,13 @@ func (l *loadBalancer) accept(from net.Listener, p Port) {
 	for {
 		c, err := from.Accept()
 		if err != nil {
-			return // closed
+			return // The listener was closed.
 		}
 		l.work.Go(func() { l.serve(c, p) })
 	}
 }
 
-// serve carries one connection.
+// serve proxies one connection.
 func (l *loadBalancer) serve(client net.Conn, p Port) {
 	defer client.Close()
 	l.mu.Lock()
@@ -111,7 +111,7 @@ func (l *loadBalancer) serve(client net.Conn, p Port) {
 	}
 	dialer := net.Dialer{Timeout: dialTimeout}
 	target, err := dialer.DialContext(l.ctx, "tcp", hostPort(address, p.Target))
-	if err != nil { // it is found unhealthy soon; this client has lost
+	if err != nil { // Drop the client. The next health check marks the target unhealthy.
 		l.ended(m, client)
 		return
 	}
@@ -119,7 +119,8 @@ func (l *loadBalancer) serve(client net.Conn, p Port) {
 	l.ended(m, client)
 }
 
-// choose takes the next healthy member in turn, any where all fail their checks, and counts the connection as its own from then on.
+// choose picks a healthy target in round-robin order and registers c with it. If no target is
+// healthy, it picks among all that are not draining.
 func (l *loadBalancer) choose(c net.Conn) (string, *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,7 +153,7 @@ func (l *loadBalancer) ended(m *member, c net.Conn) {
 	delete(m.connections, c)
 }
 
-// carry copies both ways until both are done.
+// pipe copies data in both directions until both are done.
 func carry(a, b net.Conn) {
 	var both sync.WaitGroup
 	one := func(to, from net.Conn) {
@@ -161,7 +162,7 @@ func carry(a, b net.Conn) {
 		if err == nil && ok {
 			err = half.CloseWrite()
 		}
-		if err != nil { // what is broken one way is of no use the other way
+		if err != nil { // An error in one direction also ends the other.
 			a.Close()
 			b.Close()
 		}
@@ -173,7 +174,8 @@ func carry(a, b net.Conn) {
 	b.Close()
 }
 
-// setMembers has them be as told after a delay. What is told again in the meantime changes nothing of when.
+// setTargets schedules a target change after delay. Repeating the same list does not restart the
+// delay.
 func (l *loadBalancer) setMembers(members []Member, delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,7 +197,8 @@ func (l *loadBalancer) setMembers(members []Member, delay time.Duration) {
 	})
 }
 
-// apply makes members what they were told to be; l.mu is held. A member that is no more loses its connections.
+// apply activates the desired targets and closes the connections of removed ones. The caller must
+// hold l.mu.
 func (l *loadBalancer) apply() {
 	next := map[string]*member{}
 	for _, t := range l.told {
@@ -216,7 +219,7 @@ func (l *loadBalancer) apply() {
 	l.members = next
 }
 
-// check connects to each member every so often.
+// check runs periodic TCP health checks until the load balancer is closed.
 func (l *loadBalancer) check() {
 	ticker := time.NewTicker(l.every)
 	defer ticker.Stop()
@@ -249,7 +252,7 @@ func (l *loadBalancer) check() {
 	}
 }
 
-// info returns it as it is.
+// info returns a snapshot of the load balancer's state.
 func (l *loadBalancer) info() Info {
 	l.mu.Lock()
 	defer l.mu.Unlock()

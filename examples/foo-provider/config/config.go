@@ -1,4 +1,4 @@
-// Package config holds the CRD of FooLoadBalancer, generated from package api, and the rights of foo-provider.
+// Package config embeds the generated CRDs and the RBAC manifests of foo-provider.
 package config
 
 import "embed"

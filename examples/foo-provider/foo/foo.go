@@ -1,4 +1,4 @@
-// Package foo is a provider on the public SDK: it turns what is wanted into calls of the Foo cloud.
+// Package foo implements provider.Provider for the Foo cloud.
 package foo
 
 import (
@@ -15,15 +15,16 @@ import (
 	"fairlead.dev/fairlead/provider"
 )
 
-// Settle is how long the Foo cloud may still send new connections to a member that it calls draining.
+// Settle is how long the Foo cloud may send new connections to a target after reporting it as
+// draining.
 const Settle = time.Second
 
-// Options of the controller of FooLoadBalancers.
+// Options returns the options for the FooLoadBalancer controller.
 func Options(cloud *balancer.Cloud) provider.Options {
 	return provider.Options{Kind: &api.FooLoadBalancer{}, Provider: &Provider{cloud}, Settle: Settle}
 }
 
-// Provider speaks to the Foo cloud.
+// Provider manages load balancers in the Foo cloud.
 type Provider struct{ Cloud *balancer.Cloud }
 
 // Describe reads a load balancer.
@@ -32,13 +33,13 @@ func (p *Provider) Describe(_ context.Context, ref provider.Ref) (provider.State
 	return stateOf(info), translate(err)
 }
 
-// Ensure makes it or changes it.
+// Ensure creates or updates a load balancer.
 func (p *Provider) Ensure(_ context.Context, w provider.Wanted) (provider.State, error) {
 	spec := balancer.Spec{}
 	if o, ok := w.Object.(*api.FooLoadBalancer); ok {
 		spec.MaxConnections = o.Spec.MaxConnections
 	}
-	// A host that is a name is somebody's alias for what the cloud chooses.
+	// If the host is a DNS name, the cloud allocates the address.
 	if a, err := netip.ParseAddr(w.Endpoint.Host); err == nil {
 		spec.Address = a
 	}
@@ -49,7 +50,7 @@ func (p *Provider) Ensure(_ context.Context, w provider.Wanted) (provider.State,
 	return stateOf(info), translate(err)
 }
 
-// SetMembers tells the cloud all members.
+// SetTargets replaces the targets of a load balancer.
 func (p *Provider) SetMembers(_ context.Context, ref provider.Ref, members []provider.Member) error {
 	var all []balancer.Member
 	for _, m := range members {
@@ -58,12 +59,12 @@ func (p *Provider) SetMembers(_ context.Context, ref provider.Ref, members []pro
 	return translate(p.Cloud.SetMembers(ref.ID, all))
 }
 
-// Delete ends it, which in this cloud takes no time; the next call finds nothing.
+// Delete deletes a load balancer immediately, so the next call returns provider.ErrNotFound.
 func (p *Provider) Delete(_ context.Context, ref provider.Ref) error {
 	return translate(p.Cloud.Delete(ref.ID, ref.Owner))
 }
 
-// translate gives the cloud's errors their meaning.
+// translate converts cloud errors to the errors of package provider.
 func translate(err error) error {
 	if errors.Is(err, balancer.ErrNotFound) {
 		return fmt.Errorf("foo: %w", provider.ErrNotFound)

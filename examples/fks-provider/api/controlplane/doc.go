@@ -1,4 +1,4 @@
-// Package controlplane holds FKSControlPlane and its template: control planes that the Foo Kubernetes Service runs.
+// Package controlplane defines the FKSControlPlane and FKSControlPlaneTemplate API types.
 //
 // +kubebuilder:object:generate=true
 // +groupName=controlplane.cluster.x-k8s.io

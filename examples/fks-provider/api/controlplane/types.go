@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// GroupVersion of the kinds in this package.
+// GroupVersion is the API group and version of the kinds in this package.
 var GroupVersion = schema.GroupVersion{Group: "controlplane.cluster.x-k8s.io", Version: "v1beta1"}
 
 // AddToScheme adds the kinds of this package to a scheme.
@@ -17,56 +17,61 @@ func AddToScheme(s *runtime.Scheme) error {
 	return nil
 }
 
-// EndpointFrom says who makes the endpoint.
+// EndpointFrom selects the source of the control plane endpoint.
 //
 // +kubebuilder:validation:Enum=Service;Cluster
 type EndpointFrom string
 
 const (
-	// FromService: the Foo Kubernetes Service does.
+	// FromService means that the Foo Kubernetes Service creates the endpoint.
 	FromService EndpointFrom = "Service"
-	// FromCluster: somebody else does, and the Cluster has it before the control plane is made.
+	// FromCluster means that the endpoint must be set on the Cluster before the control plane is
+	// created.
 	FromCluster EndpointFrom = "Cluster"
 )
 
-// FKSControlPlaneSpec is what the service is to run.
+// FKSControlPlaneSpec is the desired state of an FKSControlPlane.
 type FKSControlPlaneSpec struct {
-	// Kubernetes version, such as v1.37.0.
+	// version is the Kubernetes version, such as v1.37.0.
 	// +kubebuilder:validation:Pattern=`^v[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}$`
 	// +kubebuilder:validation:MaxLength=32
 	Version string `json:"version"`
-	// Who makes the endpoint. Default: Service. Immutable.
+	// endpointFrom selects the source of the endpoint: Service (the default) lets the Foo Kubernetes
+	// Service create it, and Cluster uses the Cluster's endpoint. It is immutable.
 	// +optional
 	// +kubebuilder:default=Service
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="endpointFrom is immutable: make another control plane"
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="endpointFrom is immutable; create a new FKSControlPlane instead"
 	EndpointFrom EndpointFrom `json:"endpointFrom,omitempty"`
-	// Where the service listens. Default: at an address of its own, or at the Cluster's endpoint where endpointFrom is Cluster.
+	// address is the host and port that the control plane listens on. It defaults to the Cluster's
+	// endpoint if endpointFrom is Cluster, and to an address allocated by the cloud otherwise.
 	// +optional
 	Address *clusterv1.Endpoint `json:"address,omitempty"`
-	// Its name in the service, which the provider writes as soon as it has made it.
+	// id identifies the control plane in the cloud. The provider sets it after creation.
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	ID string `json:"id,omitempty"`
 }
 
-// FKSControlPlaneStatus is what Cluster API's contract for control planes asks for, and what was made.
+// FKSControlPlaneStatus is the observed state of an FKSControlPlane. It implements the Cluster API
+// control plane contract.
 type FKSControlPlaneStatus struct {
 	// +optional
 	Initialization *Initialization `json:"initialization,omitempty"`
-	// The same, as the contract before v1beta2 has it.
+	// initialized mirrors initialization.controlPlaneInitialized for Cluster API contracts before
+	// v1beta2.
 	// +optional
 	Initialized bool `json:"initialized,omitempty"`
-	// Provisioning is complete, as the contract before v1beta2 has it.
+	// ready is true once provisioning is complete. Cluster API contracts before v1beta2 use it.
 	// +optional
 	Ready bool `json:"ready,omitempty"`
-	// Always true: no Machine of the Cluster is a control plane's.
+	// externalManagedControlPlane is always true, because the control plane has no Machines.
 	// +optional
 	ExternalManagedControlPlane bool `json:"externalManagedControlPlane,omitempty"`
-	// Kubernetes version that the service runs.
+	// version is the Kubernetes version that the control plane runs.
 	// +optional
 	// +kubebuilder:validation:MaxLength=256
 	Version string `json:"version,omitempty"`
-	// Where it is reached.
+	// endpoint is the host and port that clients use to reach the control plane.
 	// +optional
 	Endpoint *clusterv1.Endpoint `json:"endpoint,omitempty"`
 	// +optional
@@ -76,9 +81,10 @@ type FKSControlPlaneStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Initialization is how far the control plane was ever.
+// Initialization reports the progress of initial provisioning.
 type Initialization struct {
-	// It was there. It stays true, as Cluster API wants it: the condition Available says what is so now.
+	// controlPlaneInitialized is true once the control plane has started. Cluster API requires it to
+	// stay true; see the Available condition for the current state.
 	ControlPlaneInitialized bool `json:"controlPlaneInitialized"`
 }
 
@@ -116,13 +122,13 @@ type FKSControlPlaneList struct {
 	Items           []FKSControlPlane `json:"items"`
 }
 
-// FKSControlPlaneTemplateSpec is what is made from a template.
+// FKSControlPlaneTemplateSpec holds the template.
 type FKSControlPlaneTemplateSpec struct {
 	// +required
 	Template FKSControlPlaneTemplateResource `json:"template"`
 }
 
-// FKSControlPlaneTemplateResource is an FKSControlPlane that is to be.
+// FKSControlPlaneTemplateResource describes the FKSControlPlane to create.
 type FKSControlPlaneTemplateResource struct {
 	// +optional
 	ObjectMeta *ObjectMeta `json:"metadata,omitempty"`
@@ -130,14 +136,15 @@ type FKSControlPlaneTemplateResource struct {
 	Spec FKSControlPlaneTemplateResourceSpec `json:"spec,omitempty"`
 }
 
-// FKSControlPlaneTemplateResourceSpec has no version: a Cluster's topology gives it.
+// FKSControlPlaneTemplateResourceSpec is the templated part of an FKSControlPlane's spec. The
+// version comes from the Cluster's topology.
 type FKSControlPlaneTemplateResourceSpec struct {
-	// Who makes the endpoint. Default: Service.
+	// endpointFrom selects the source of the control plane endpoint. It defaults to Service.
 	// +optional
 	EndpointFrom EndpointFrom `json:"endpointFrom,omitempty"`
 }
 
-// ObjectMeta is the metadata that a template may give.
+// ObjectMeta holds the labels and annotations for objects created from a template.
 type ObjectMeta struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
@@ -147,7 +154,8 @@ type ObjectMeta struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-// FKSControlPlaneTemplate is what a ClusterClass refers to in spec.controlPlane.templateRef.
+// FKSControlPlaneTemplate is a template for FKSControlPlanes. A ClusterClass refers to it in
+// spec.controlPlane.templateRef.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion
@@ -172,32 +180,38 @@ type FKSControlPlaneTemplateList struct {
 	Items           []FKSControlPlaneTemplate `json:"items"`
 }
 
-// Conditions of an FKSControlPlane, and their reasons. Each comment says what the user does.
+// Condition types and reasons of an FKSControlPlane.
 const (
-	// ConditionAvailable: the service runs it, and says that it is well.
+	// ConditionAvailable: the cloud reports that the control plane is running.
 	ConditionAvailable = "Available"
-	// ConditionPaused: it, or its Cluster, is paused, and nothing is done.
+	// ConditionPaused: reconciliation is paused for the object or its Cluster.
 	ConditionPaused = "Paused"
 
-	// ReasonAvailable asks nothing of anybody.
+	// ReasonAvailable: the control plane is running.
 	ReasonAvailable = "Available"
-	// ReasonWaitingForCluster: no Cluster owns it; name it in spec.controlPlaneRef of one.
+	// ReasonWaitingForCluster: no Cluster owns the object; reference it in a Cluster's
+	// spec.controlPlaneRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
-	// ReasonWaitingForInfrastructure: the Cluster's infrastructure isn't provisioned; wait, or see to its infrastructureRef.
+	// ReasonWaitingForInfrastructure: the Cluster's infrastructure is not provisioned; wait, or check
+	// the object in its spec.infrastructureRef.
 	ReasonWaitingForInfrastructure = "WaitingForInfrastructure"
-	// ReasonWaitingForEndpoint: the Cluster has no endpoint yet; have its InfraCluster or somebody else make a ClusterEndpoint.
+	// ReasonWaitingForEndpoint: the Cluster has no endpoint yet; create a ClusterEndpoint, or wait
+	// for the infrastructure provider to create one.
 	ReasonWaitingForEndpoint = "WaitingForEndpoint"
-	// ReasonServiceFailed: the service failed, and is asked again; the message has its words.
+	// ReasonServiceFailed: a call to the cloud failed and will be retried; see the message for the
+	// error.
 	ReasonServiceFailed = "ServiceFailed"
-	// ReasonPending: the service is at it; wait.
+	// ReasonPending: the control plane is still starting.
 	ReasonPending = "Pending"
-	// ReasonKubeconfigTaken: the Secret with the Cluster's kubeconfig is somebody else's; delete it, and this one's is made.
+	// ReasonKubeconfigConflict: the Cluster's kubeconfig Secret is not owned by this control plane;
+	// delete it so that the provider can recreate it.
 	ReasonKubeconfigTaken = "KubeconfigTaken"
-	// ReasonEndpointTaken: another ClusterEndpoint has the name that this one's would have; the message says which.
+	// ReasonEndpointNameConflict: a ClusterEndpoint with the required name exists and is not owned by
+	// this object; delete it.
 	ReasonEndpointTaken = "EndpointTaken"
-	// ReasonDeleting: it is being deleted; wait.
+	// ReasonDeleting: the control plane is being deleted.
 	ReasonDeleting = "Deleting"
-	// ReasonPaused and ReasonNotPaused ask nothing of anybody.
+	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.
 	ReasonPaused    = "Paused"
 	ReasonNotPaused = "NotPaused"
 )

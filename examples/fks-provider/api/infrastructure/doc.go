@@ -1,4 +1,4 @@
-// Package infrastructure holds FKSCluster and its template: what of a Cluster's infrastructure the Foo Kubernetes Service doesn't bring.
+// Package infrastructure defines the FKSCluster and FKSClusterTemplate API types.
 //
 // +kubebuilder:object:generate=true
 // +groupName=infrastructure.cluster.x-k8s.io

@@ -6,7 +6,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// GroupVersion of the kinds in this package.
+// GroupVersion is the API group and version of the kinds in this package.
 var GroupVersion = schema.GroupVersion{Group: "infrastructure.cluster.x-k8s.io", Version: "v1beta1"}
 
 // AddToScheme adds the kinds of this package to a scheme.
@@ -16,34 +16,37 @@ func AddToScheme(s *runtime.Scheme) error {
 	return nil
 }
 
-// FKSClusterSpec says what is made beside the control plane. It has no controlPlaneEndpoint: who makes the endpoint publishes it by a ClusterEndpoint.
+// FKSClusterSpec lists the infrastructure to create in addition to the control plane. It has no
+// controlPlaneEndpoint field, because the endpoint is published as a ClusterEndpoint.
 //
-// +kubebuilder:validation:XValidation:rule="(!has(oldSelf.bastion) || has(self.bastion)) && (!has(oldSelf.endpoint) || has(self.endpoint))",message="bastion and endpoint can't be taken away once they are set: make another FKSCluster"
+// +kubebuilder:validation:XValidation:rule="(!has(oldSelf.bastion) || has(self.bastion)) && (!has(oldSelf.endpoint) || has(self.endpoint))",message="bastion and endpoint cannot be removed once set; create a new FKSCluster instead"
 type FKSClusterSpec struct {
-	// A host to reach Machines through. Default: none.
+	// bastion, if set, requests a bastion host for access to Machines.
 	// +optional
 	Bastion *Piece `json:"bastion,omitempty"`
-	// The endpoint, for a control plane whose spec.endpointFrom is Cluster. Default: the control plane makes its own.
+	// endpoint, if set, requests an endpoint for a control plane whose spec.endpointFrom is Cluster.
+	// By default the control plane creates its own endpoint.
 	// +optional
 	Endpoint *Piece `json:"endpoint,omitempty"`
 }
 
-// Piece is a piece of infrastructure that is wanted.
+// Resource requests a cloud infrastructure resource.
 type Piece struct {
-	// Its name in the cloud, which the provider writes as soon as it has made it.
+	// id identifies the resource in the cloud. The provider sets it after creation.
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	ID string `json:"id,omitempty"`
 }
 
-// FKSClusterStatus is what Cluster API's contract for InfraClusters asks for, and what was made.
+// FKSClusterStatus is the observed state of an FKSCluster. It implements the Cluster API
+// InfraCluster contract.
 type FKSClusterStatus struct {
 	// +optional
 	Initialization *Initialization `json:"initialization,omitempty"`
-	// The same, as the contract before v1beta2 has it.
+	// ready mirrors initialization.provisioned for Cluster API contracts before v1beta2.
 	// +optional
 	Ready bool `json:"ready,omitempty"`
-	// Address of the bastion.
+	// bastion is the address of the bastion host.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Bastion string `json:"bastion,omitempty"`
@@ -54,13 +57,14 @@ type FKSClusterStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Initialization is how far the infrastructure was ever.
+// Initialization reports the progress of initial provisioning.
 type Initialization struct {
-	// All that was asked for was there. It stays true, as Cluster API wants it: the condition Ready says what is so now.
+	// provisioned is true once all requested resources have been created. Cluster API requires it to
+	// stay true; see the Ready condition for the current state.
 	Provisioned bool `json:"provisioned"`
 }
 
-// FKSCluster is the part of a Cluster's infrastructure that the Foo Kubernetes Service doesn't bring by itself.
+// FKSCluster is the infrastructure that a Cluster needs in addition to its managed control plane.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -92,13 +96,13 @@ type FKSClusterList struct {
 	Items           []FKSCluster `json:"items"`
 }
 
-// FKSClusterTemplateSpec is what is made from a template.
+// FKSClusterTemplateSpec holds the template.
 type FKSClusterTemplateSpec struct {
 	// +required
 	Template FKSClusterTemplateResource `json:"template"`
 }
 
-// FKSClusterTemplateResource is an FKSCluster that is to be.
+// FKSClusterTemplateResource describes the FKSCluster to create.
 type FKSClusterTemplateResource struct {
 	// +optional
 	ObjectMeta *ObjectMeta `json:"metadata,omitempty"`
@@ -106,7 +110,7 @@ type FKSClusterTemplateResource struct {
 	Spec FKSClusterSpec `json:"spec,omitempty"`
 }
 
-// ObjectMeta is the metadata that a template may give.
+// ObjectMeta holds the labels and annotations for objects created from a template.
 type ObjectMeta struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
@@ -116,7 +120,8 @@ type ObjectMeta struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-// FKSClusterTemplate is what a ClusterClass refers to in spec.infrastructure.templateRef.
+// FKSClusterTemplate is a template for FKSClusters. A ClusterClass refers to it in
+// spec.infrastructure.templateRef.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion
@@ -141,24 +146,27 @@ type FKSClusterTemplateList struct {
 	Items           []FKSClusterTemplate `json:"items"`
 }
 
-// Conditions of an FKSCluster, and their reasons. Each comment says what the user does.
+// Condition types and reasons of an FKSCluster.
 const (
-	// ConditionReady: all that is asked for is there.
+	// ConditionReady: all requested resources exist.
 	ConditionReady = "Ready"
-	// ConditionPaused: it, or its Cluster, is paused, and nothing is done.
+	// ConditionPaused: reconciliation is paused for the object or its Cluster.
 	ConditionPaused = "Paused"
 
-	// ReasonReady asks nothing of anybody.
+	// ReasonReady: all requested resources exist.
 	ReasonReady = "Ready"
-	// ReasonWaitingForCluster: no Cluster owns it; name it in spec.infrastructureRef of one.
+	// ReasonWaitingForCluster: no Cluster owns the object; reference it in a Cluster's
+	// spec.infrastructureRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
-	// ReasonCloudFailed: the cloud failed, and is asked again; the message has its words.
+	// ReasonCloudFailed: a call to the cloud failed and will be retried; see the message for the
+	// error.
 	ReasonCloudFailed = "CloudFailed"
-	// ReasonEndpointTaken: another ClusterEndpoint has the name that this one's would have; the message says which.
+	// ReasonEndpointNameConflict: a ClusterEndpoint with the required name exists and is not owned by
+	// this object; delete it.
 	ReasonEndpointTaken = "EndpointTaken"
-	// ReasonDeleting: what was made is being deleted; wait.
+	// ReasonDeleting: the cloud resources are being deleted.
 	ReasonDeleting = "Deleting"
-	// ReasonPaused and ReasonNotPaused ask nothing of anybody.
+	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.
 	ReasonPaused    = "Paused"
 	ReasonNotPaused = "NotPaused"
 )
