@@ -8,6 +8,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
+	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -73,3 +74,36 @@ func TestWhatAProviderSees(t *testing.T) {
 		})
 	}
 }
+
+func TestProviderKeepsLoadBalancerUntilReleased(t *testing.T) {
+	registry := backend.Registry{defaultBackend{}, New(Options{})}
+	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{
+		v1alpha1.AnnotationImplementedBy: "FooLoadBalancer." + translate.ProviderGroup + "/web",
+	}}}
+	proxies := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{}}}
+	template := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{InfrastructureTemplate: &clusterv1.ObjectReference{}}}
+	for name, tt := range map[string]struct {
+		class  *v1alpha1.LoadBalancerClass
+		tenant *v1alpha1.Tenant
+		want   translate.BackendType
+	}{
+		"class missing":               {want: translate.BackendProvider},
+		"class changed":               {class: proxies, want: translate.BackendProxy},
+		"annotation of a tenant":      {tenant: &v1alpha1.Tenant{}, want: translate.BackendProxy},
+		"provider class for a tenant": {class: template, tenant: &v1alpha1.Tenant{}, want: translate.BackendProxy},
+	} {
+		if got := registry.For(&backend.Request{LoadBalancer: l, Class: tt.class, Tenant: tt.tenant}).Type(); got != tt.want {
+			t.Errorf("%s: got backend %q, want %q", name, got, tt.want)
+		}
+	}
+	if observer, _ := registry.Targets(backend.TargetRequest{LoadBalancer: l, Class: proxies}); observer == nil {
+		t.Error("the provider stopped reporting targets before it was released")
+	}
+}
+
+// defaultBackend stands for the proxy backend. Its observer is nil.
+type defaultBackend struct{ backend.Backend }
+
+func (defaultBackend) Type() translate.BackendType                          { return translate.BackendProxy }
+func (defaultBackend) Claim(*backend.Request) backend.Claim                 { return backend.ClaimNone }
+func (defaultBackend) Targets(backend.TargetRequest) backend.TargetObserver { return nil }

@@ -77,6 +77,9 @@ type barrier struct {
 	begin   func(context.Context) error
 }
 
+// String keeps controller-runtime from logging the fields of the source.
+func (barrier) String() string { return "startup barrier" }
+
 func (b barrier) WaitForSync(ctx context.Context) error {
 	if !b.manager.GetCache().WaitForCacheSync(ctx) {
 		return fmt.Errorf("waiting for the caches: %w", ctx.Err())

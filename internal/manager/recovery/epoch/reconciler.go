@@ -163,9 +163,9 @@ func (r *Reconciler) wait(ctx context.Context, t *v1alpha1.Tenant, a agent, next
 		return lookAgain, r.hold(ctx, t, whole, "")
 	case left > 0:
 		return min(lookAgain, max(left, time.Second)), nil
-	case !a.silent && !a.renewed:
+	case a.liveness == agentUnverified:
 		return silence - a.since, nil // this manager hasn't looked for long enough
-	case !a.silent && a.knows && t.Annotations[annotationHeldAgain] != epoch:
+	case a.liveness == agentLive && a.knows && t.Annotations[annotationHeldAgain] != epoch:
 		return lookAgain, r.hold(ctx, t, whole, epoch) // it is at work
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
@@ -194,14 +194,23 @@ func (r *Reconciler) hold(ctx context.Context, t *v1alpha1.Tenant, until, again 
 	return nil
 }
 
+// liveness is the state of an agent's Lease as this manager has observed it.
+type liveness int
+
+const (
+	agentUnverified liveness = iota // The Lease has neither been renewed nor expired yet.
+	agentLive                       // The Lease was renewed recently.
+	agentExpired                    // The Lease expired, is missing or belongs to another cluster.
+)
+
 // agent is what a Tenant's agent says by its Lease.
 type agent struct {
 	epoch int64
 	// knows says that it notes epochs at all.
-	knows bool
-	// silent: it never came, or renews no longer; renewed: it was seen to renew. since is for how long its last renewal is known here.
-	silent, renewed bool
-	since           time.Duration
+	knows    bool
+	liveness liveness
+	// since is the time since this manager first saw the latest renewal.
+	since time.Duration
 	// renewal tells one renewal from another; empty: there is none.
 	renewal string
 }
@@ -210,12 +219,12 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 	l := &coordinationv1.Lease{}
 	switch err := r.Client.Get(ctx, types.NamespacedName{Namespace: t.NamespaceName(), Name: v1alpha1.AgentLease}, l); {
 	case apierrors.IsNotFound(err):
-		return agent{silent: true}, nil
+		return agent{liveness: agentExpired}, nil
 	case err != nil:
 		return agent{}, fmt.Errorf("reading the agent's lease of Tenant %s: %w", t.Name, err)
 	}
 	if uid := l.Annotations[v1alpha1.AnnotationClusterUID]; t.Status.ClusterUID != "" && uid != t.Status.ClusterUID {
-		return agent{silent: true}, nil // another cluster's
+		return agent{liveness: agentExpired}, nil // another cluster's
 	}
 	a := agent{}
 	if s := l.Annotations[v1alpha1.AnnotationEpoch]; s != "" {
@@ -237,8 +246,13 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 		s = sighting{renewal, r.Now(), ok}
 		r.agents[t.UID] = s
 	}
-	a.since, a.renewed, a.renewal = r.Now().Sub(s.seen), s.renewed, renewal
-	a.silent = a.since >= silence
+	a.since, a.renewal = r.Now().Sub(s.seen), renewal
+	switch {
+	case a.since >= silence:
+		a.liveness = agentExpired
+	case s.renewed:
+		a.liveness = agentLive
+	}
 	return a, nil
 }
 

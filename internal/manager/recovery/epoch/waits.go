@@ -73,7 +73,7 @@ func (w *waits) watch(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.P
 	}
 	is.heard = is.heard || a.renewal != "" && a.renewal != is.renewal
 	w.tenants[t.UID] = is
-	return a.silent && !is.heard && w.restarted(t.Status.HubEpoch, proxies)
+	return a.liveness == agentExpired && !is.heard && w.restarted(t.Status.HubEpoch, proxies)
 }
 
 // end forgets a Tenant's wait.
