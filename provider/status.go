@@ -275,8 +275,10 @@ func (s Supports) refuse(w Wanted, l *clusterv1.LoadBalancer) *diag.Problem {
 		switch {
 		case p.Protocol == clusterv1.ProtocolUDP && !s.UDP, p.Protocol == clusterv1.ProtocolSCTP && !s.SCTP:
 			return no(field + ".protocol")
-		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP, p.TLS != nil:
+		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP:
 			return no(field + ".mode")
+		case p.TLS != nil:
+			return no(field + ".tls")
 		}
 	}
 	switch {

@@ -86,8 +86,8 @@ func (s *stage) close() {
 
 // newTestbed starts a data plane without applying a configuration. servers is the number of server
 // processes per backend host, among which the host's targets are divided.
-func newStage(ctx context.Context, plane string, frontends, memberCount, servers int) (s *stage, err error) {
-	s = &stage{}
+func newStage(ctx context.Context, plane string, frontends, memberCount, servers int) (_ *stage, err error) {
+	s := &stage{}
 	defer func() {
 		if err != nil {
 			s.close()

@@ -238,8 +238,8 @@ func (d *Dataplane) Adopt(parts []dataplane.Part) {
 	}
 }
 
-// adopt resumes a flow of the old process. It returns false if the flow's frontend or target does
-// not exist in this process.
+// adopt resumes a flow of the old process. It takes ownership of fd unless it returns false, which
+// means that the flow's frontend or target does not exist in this process.
 func (d *Dataplane) adopt(h handedFlow, fd int) bool {
 	front := d.frontends[h.Frontend]
 	l := d.listeners[h.Frontend.Socket()]
@@ -256,7 +256,8 @@ func (d *Dataplane) adopt(h handedFlow, fd int) bool {
 	f.target = os.NewFile(uintptr(fd), "flow")
 	raw, err := f.target.SyscallConn()
 	if err != nil || !front.admit(&f.inFront) {
-		return false
+		f.target.Close()
+		return true
 	}
 	f.raw = raw
 	m.take(&f.inMember)

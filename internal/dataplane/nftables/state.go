@@ -66,11 +66,7 @@ func (k spreadKey) bits() (m mark) {
 // marks and rebuilds every slot table. A field added to the key must therefore affect the hash only
 // when it is set.
 func (k spreadKey) note() string {
-	text := fmt.Sprintf("%#v", k)
-	const later = "Lenient:false, "
-	if i := strings.LastIndex(text, later); i >= 0 && !k.Check.Lenient {
-		text = text[:i] + text[i+len(later):]
-	}
+	text := fmt.Sprintf("%v", k) // values only, so that renaming a field has no effect
 	return fmt.Sprintf("%s %s %s", k.Tenant, k.groupKey().tag(), digest(text))
 }
 

@@ -36,7 +36,7 @@ func claimSubnet(wanted netip.Prefix) (*subnet, error) {
 		return tryClaim(wanted)
 	}
 	for range subnetAttempts {
-		base := netip.AddrFrom4([4]byte{127, byte(64 + rand.IntN(128)), byte(rand.IntN(256)), 0})
+		base := netip.AddrFrom4([4]byte{127, byte(128 + rand.IntN(64)), byte(rand.IntN(256)), 0})
 		if s, err := tryClaim(netip.PrefixFrom(base, 24)); err == nil {
 			return s, nil
 		}
