@@ -32,7 +32,7 @@ func reasonFiles() []string {
 		"api/fairlead/v1alpha1/conditions.go",
 		"internal/agent/source/service/judge.go",
 		"internal/agent/syncer/errors.go",
-		"internal/proxy/status.go",
+		"internal/proxy/report/status.go",
 	}
 }
 

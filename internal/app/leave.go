@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/klog/v2"
 )
@@ -42,7 +43,7 @@ func LeaveProxy(ctx context.Context, o LeaveOptions) error {
 	if err != nil {
 		return err
 	}
-	hub, err := proxy.NewClient(cfg, scheme, o.Name, func(string, error) {})
+	hub, err := watch.NewClient(cfg, scheme, o.Name, func(string, error) {})
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/resolve"
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/internal/version"
@@ -58,7 +59,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	if err != nil {
 		return err
 	}
-	hub, err := proxy.NewClient(cfg, scheme, o.Name, func(resource string, err error) {
+	hub, err := watch.NewClient(cfg, scheme, o.Name, func(resource string, err error) {
 		log.Info("watch of the hub broke; it is tried again", "resource", resource, "err", err)
 	})
 	if err != nil {

@@ -316,3 +316,33 @@ type Program struct {
 	Listeners []Listener
 	Health    Health
 }
+
+// HealthWithUnhealthy returns a Health in which exactly the given probes are Unhealthy.
+func HealthWithUnhealthy(probes []Probe) Health {
+	h := Health{}
+	for _, p := range probes {
+		h.SetUnhealthy(p)
+	}
+	return h
+}
+
+// SetUnhealthy marks a probe as Unhealthy. h must not be shared yet.
+func (h Health) SetUnhealthy(p Probe) {
+	if h[p.Check] == nil {
+		h[p.Check] = Verdicts{}
+	}
+	h[p.Check][p.Address] = Unhealthy
+}
+
+// Unhealthy returns the probes that are Unhealthy, in no particular order.
+func (h Health) Unhealthy() []Probe {
+	var out []Probe
+	for check, results := range h {
+		for address, result := range results {
+			if result == Unhealthy {
+				out = append(out, Probe{Check: check, Address: address})
+			}
+		}
+	}
+	return out
+}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -33,7 +35,7 @@ func TestAnotherHubIsNotAdoptedByAWriteThatConflicts(t *testing.T) {
 		w.list(f.all()...)
 		settle(time.Second)
 		w.replaced()
-		more, moreAt := loadBalancer("shop", "more", "192.0.2.4")
+		more, moreAt := proxytest.LoadBalancer("shop", "more", "192.0.2.4")
 		w.set(more)
 		w.set(moreAt)
 		settle(5 * time.Second)
@@ -71,10 +73,10 @@ func TestARegistrationAnewLooksWhoseHubItIs(t *testing.T) {
 }
 
 func TestAWriteDoesNotMakeAnotherHubKnown(t *testing.T) {
-	in := newInbox(func(Resource, string) {})
-	in.Wrote(0, "one", "px", 5)
-	in.Wrote(0, "two", "other", 1)
-	if m := in.Memory(); m.HubUID != "one" || m.ProxyUID != "px" || m.Seq != 5 || in.Sure() {
-		t.Errorf("memory %+v, sure %v", m, in.Sure())
+	in := watch.NewInbox(func(watch.Resource, string) {})
+	in.RecordWrite(0, "one", "px", 5)
+	in.RecordWrite(0, "two", "other", 1)
+	if m := in.Identity(); m.HubUID != "one" || m.ProxyUID != "px" || m.Seq != 5 || in.Verified() {
+		t.Errorf("memory %+v, sure %v", m, in.Verified())
 	}
 }

@@ -15,6 +15,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
 const (
@@ -74,8 +75,8 @@ func (l *loop) diagnose(ctx context.Context) {
 		case <-tick.C:
 		}
 		var program *lb.Program
-		var replaced bool
-		if !l.do(ctx, func() { program, replaced = l.applied, l.following }) || replaced {
+		var done bool
+		if !l.do(ctx, func() { program, done = l.applied, l.role == replaced }) || done {
 			return
 		}
 		if program == nil {
@@ -87,7 +88,7 @@ func (l *loop) diagnose(ctx context.Context) {
 				next := *l.state
 				next.Failures = failures
 				l.state = &next
-				l.tell(post{state: l.state})
+				l.tell(report.Update{State: l.state})
 			}
 		})
 	}

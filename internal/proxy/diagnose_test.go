@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
 func (d *fakeDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
@@ -51,9 +52,9 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 				}
 				w.start("")
 				defer w.stop()
-				l, a := loadBalancer("shop", "web", "192.0.2.1")
+				l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 				l.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256}
-				w.list(l, a, class(), targetGroup("shop", v1alpha1.Target{Name: "node-1", UID: "1", Addresses: []string{"10.0.0.1"}}))
+				w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", v1alpha1.Target{Name: "node-1", UID: "1", Addresses: []string{"10.0.0.1"}}))
 				settle(time.Second)
 				set := func(v lb.Verdict, refused bool, fault dataplane.PathFault) {
 					w.checker.find(v)

@@ -1,30 +1,16 @@
-// Package proxy turns the hub's objects into traffic, and says how far it has
-// come:
+// Package proxy builds a data plane configuration from the hub's objects and applies it.
 //
-//	hub ─ watch ─▶ Inbox ─▶ loop: build ▶ + health ▶ Diff ▶ Apply ─▶ reporter: file, ProxyReports, Proxy.status
-//	                          ▲                                          │
-//	                          └── data plane, checker, retry timer       └─ lease: every 10 s
+//	hub ─▶ watch.Inbox ─▶ recovery.Store ─▶ loop: build, Apply ─▶ report.Reporter ─▶ checkpoint
+//	                                          ▲                                   ─▶ ProxyReports
+//	                          health checks, DNS, data plane                      ─▶ Proxy status, Lease
 //
-// The loop (loop.go) is one goroutine. Each turn it takes everything that the
-// five watches delivered, with the resource versions up to which that is all,
-// builds one Program and applies it. Events that come meanwhile wait for the
-// next turn; there is no other debounce. What the data plane refused, or failed
-// with, is tried again after pauses that grow, and at once when it changed.
+// The loop is one goroutine. Each reconcile takes all pending changes, builds one configuration and
+// applies it. The reporter is another goroutine, so a slow hub never delays an Apply.
 //
-// The reporter (reporter.go) is a second goroutine: a slow hub never holds up
-// an Apply. It takes the newest state that was applied and writes, in this
-// order, the last-good file (file.go), the exceptions (exceptions.go,
-// reports.go, deliver.go), then Proxy.status.through (status.go). That order is what
-// others may rely on: who reads a version in `through` finds everything that
-// this proxy does not plainly serve up to there in its reports. Two more watches,
-// by the own name, show it what others make of its Proxy and its reports
-// (heard.go): it writes them again. A namespace whose report can't be written is
-// held, and proves nothing; the others go on.
+// Every change goes through the same order: apply, persist, report exceptions, acknowledge.
+// The manager relies on that order when it reuses an address or releases a target.
 //
-// Before its first view is complete (all five lists, its own Proxy, registered
-// under its name) a proxy serves nothing, or what its last-good file holds.
-//
-// A process that finds another one running under its name and state directory
-// takes over from it (run.go; handover.go has the protocol, predecessor.go and
-// successor.go its two sides, wire the messages): at no time do both write.
+// Until it has listed every kind and registered, a proxy serves its checkpoint or nothing.
+// A process that finds another one with the same name and state directory replaces it using package
+// hotrestart.
 package proxy

@@ -5,13 +5,14 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
 // touches says that an object changed of which something is served, though
 // what is served is the same: somebody waits for its new generation.
 func (l *loop) touches(p *lb.Program) bool {
 	for _, c := range l.changes {
-		if c.Resource != LoadBalancers {
+		if c.Resource != watch.LoadBalancers {
 			continue
 		}
 		t := p.Tenants[lb.TenantID(c.Key.Namespace)]

@@ -15,14 +15,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"github.com/prometheus/client_golang/prometheus"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
 // fakeDataplane serves nothing, but keeps to the contract: it checks that
@@ -60,6 +58,7 @@ func (d *fakeDataplane) Check(s *lb.Snapshot) []lb.Problem {
 	}
 	return out
 }
+
 func (d *fakeDataplane) Changed() <-chan struct{}    { return d.changed }
 func (d *fakeDataplane) Close(context.Context) error { d.closed = true; return nil }
 func (d *fakeDataplane) Observe() (o dataplane.Observation) {
@@ -67,6 +66,7 @@ func (d *fakeDataplane) Observe() (o dataplane.Observation) {
 	defer d.mu.Unlock()
 	return d.observation
 }
+
 func (d *fakeDataplane) Recover(context.Context, *lb.Program) (dataplane.Drift, error) {
 	return dataplane.Drift{}, nil
 }
@@ -156,6 +156,7 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 	}
 	c.probes = slices.Collect(maps.Keys(seen))
 }
+
 func (c *fakeChecker) Verdicts() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.verdicts }
 func (c *fakeChecker) Changed() <-chan struct{} { return c.changed }
 
@@ -191,11 +192,13 @@ func (n *fakeNames) SetNames(names map[lb.TenantID][]string) {
 	defer n.mu.Unlock()
 	n.wanted = names["shop"]
 }
+
 func (n *fakeNames) Addresses() map[string][]netip.Addr {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.addresses
 }
+
 func (n *fakeNames) Changed() <-chan struct{} { return n.changed }
 func (n *fakeNames) Err(name string) error    { n.mu.Lock(); defer n.mu.Unlock(); return n.errs[name] }
 
@@ -233,7 +236,7 @@ type world struct {
 // fakeSource leaves the Inbox to the test.
 type fakeSource struct{}
 
-func (fakeSource) Watch(ctx context.Context, _ *Inbox, _ *Own) { <-ctx.Done() }
+func (fakeSource) Watch(ctx context.Context, _ *watch.Inbox, _ *watch.Self) { <-ctx.Done() }
 
 // newWorld is to be called in a synctest bubble.
 func newWorld(t *testing.T, stateDir string) *world {
@@ -284,37 +287,25 @@ func (w *world) restart(stateDir string) {
 func (w *world) next() string { w.version++; return strconv.Itoa(w.version) }
 
 // list says that all five resources hold these objects.
-func (w *world) list(objects ...Object) {
-	by := map[Resource][]Object{}
+func (w *world) list(objects ...watch.Object) {
+	by := map[watch.Resource][]watch.Object{}
 	for _, o := range objects {
-		by[resourceOf(o)] = append(by[resourceOf(o)], o.DeepCopyObject().(Object))
+		by[watch.ResourceOf(o)] = append(by[watch.ResourceOf(o)], o.DeepCopyObject().(watch.Object))
 	}
-	for r := range resources {
+	for r := range watch.NumResources {
 		w.proxy.inbox.Replace(r, by[r], w.next())
 	}
 }
 
 // set says that an object is there, new or changed.
-func (w *world) set(o Object) {
-	o = o.DeepCopyObject().(Object)
+func (w *world) set(o watch.Object) {
+	o = o.DeepCopyObject().(watch.Object)
 	o.SetResourceVersion(w.next())
-	w.proxy.inbox.Set(resourceOf(o), o)
+	w.proxy.inbox.Set(watch.ResourceOf(o), o)
 }
 
-func (w *world) delete(o Object) { w.proxy.inbox.Delete(resourceOf(o), keyOf(o), w.next()) }
-
-func resourceOf(o Object) Resource {
-	switch o.(type) {
-	case *clusterv1.LoadBalancer:
-		return LoadBalancers
-	case *v1alpha1.TargetGroup:
-		return TargetGroups
-	case *v1alpha1.Address:
-		return Addresses
-	case *v1alpha1.LoadBalancerClass:
-		return Classes
-	}
-	return Tenants
+func (w *world) delete(o watch.Object) {
+	w.proxy.inbox.Delete(watch.ResourceOf(o), watch.KeyOf(o), w.next())
 }
 
 // status is the Proxy's, as the hub has it.
@@ -330,7 +321,7 @@ func (w *world) status() v1alpha1.ProxyStatus {
 func (w *world) report(namespace string) *v1alpha1.ProxyReport {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
-	return w.hub.reports[Key{namespace, "edge-1"}].DeepCopy()
+	return w.hub.reports[watch.Key{Namespace: namespace, Name: "edge-1"}].DeepCopy()
 }
 
 func (w *world) statuses() int {
@@ -352,35 +343,4 @@ func (w *world) serves(want ...string) {
 func settle(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
-}
-
-func class() *v1alpha1.LoadBalancerClass {
-	return &v1alpha1.LoadBalancerClass{
-		ObjectMeta: metav1.ObjectMeta{Name: "edge", UID: "class", Generation: 1},
-		Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}},
-	}
-}
-
-// loadBalancer and its address, in a namespace.
-func loadBalancer(namespace, name, address string) (*clusterv1.LoadBalancer, *v1alpha1.Address) {
-	return &clusterv1.LoadBalancer{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(namespace + name), Generation: 1},
-			Spec: clusterv1.LoadBalancerSpec{
-				ClassName: "edge", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"x": "y"}},
-				Ports: []clusterv1.Port{{Port: 80, TargetPort: 8080}},
-			},
-		}, &v1alpha1.Address{
-			ObjectMeta: metav1.ObjectMeta{Name: address, UID: types.UID("a-" + address), Generation: 1},
-			Spec: v1alpha1.AddressSpec{
-				Address: address, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
-				Holders: []v1alpha1.Holder{{Namespace: namespace, Name: name, Ports: []string{"TCP/80"}}},
-			},
-		}
-}
-
-func targetGroup(namespace string, targets ...v1alpha1.Target) *v1alpha1.TargetGroup {
-	return &v1alpha1.TargetGroup{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "nodes-0", UID: types.UID("tg-" + namespace), Generation: 1, Labels: map[string]string{"x": "y"}},
-		Spec:       v1alpha1.TargetGroupSpec{Targets: targets},
-	}
 }

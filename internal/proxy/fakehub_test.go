@@ -13,6 +13,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -28,8 +29,8 @@ type fakeHub struct {
 	uid     string
 	version int
 	proxies map[string]*v1alpha1.Proxy
-	reports map[Key]*v1alpha1.ProxyReport
-	leases  map[Key]*coordinationv1.Lease
+	reports map[watch.Key]*v1alpha1.ProxyReport
+	leases  map[watch.Key]*coordinationv1.Lease
 	failing float64
 	away    bool
 	// nameless: nobody may read its kube-system namespace; readOnly: nobody may update a Proxy.
@@ -49,9 +50,9 @@ type fakeHub struct {
 	hung     bool
 	statuses int
 	journal  *journal
-	own      *Own
+	own      *watch.Self
 	// others are further processes of that name.
-	others []*Own
+	others []*watch.Self
 	// dying: it takes the next write of status, its watches say so, and it goes away without an answer.
 	dying bool
 	// onUID is called whenever its UID is read.
@@ -63,7 +64,7 @@ type fakeHub struct {
 }
 
 func newFakeHub(j *journal) *fakeHub {
-	return &fakeHub{uid: "hub-uid", version: 1000, proxies: map[string]*v1alpha1.Proxy{}, reports: map[Key]*v1alpha1.ProxyReport{}, leases: map[Key]*coordinationv1.Lease{}, forbid: map[string]bool{}, ending: map[string]bool{}, trouble: map[string]string{}, journal: j}
+	return &fakeHub{uid: "hub-uid", version: 1000, proxies: map[string]*v1alpha1.Proxy{}, reports: map[watch.Key]*v1alpha1.ProxyReport{}, leases: map[watch.Key]*coordinationv1.Lease{}, forbid: map[string]bool{}, ending: map[string]bool{}, trouble: map[string]string{}, journal: j}
 }
 
 func (h *fakeHub) next() string { h.version++; return strconv.Itoa(h.version) }
@@ -77,7 +78,7 @@ func (h *fakeHub) call(f func() error) error {
 	h.mu.Lock()
 	if h.hung {
 		h.mu.Unlock()
-		time.Sleep(writeTimeout)
+		time.Sleep(watch.RequestTimeout)
 		return context.DeadlineExceeded
 	}
 	defer h.mu.Unlock()
@@ -120,8 +121,8 @@ func (h *fakeHub) UID(context.Context) (out string, err error) {
 type fakeCopy struct {
 	version int
 	proxies map[string]*v1alpha1.Proxy
-	reports map[Key]*v1alpha1.ProxyReport
-	leases  map[Key]*coordinationv1.Lease
+	reports map[watch.Key]*v1alpha1.ProxyReport
+	leases  map[watch.Key]*coordinationv1.Lease
 }
 
 func (h *fakeHub) copy() fakeCopy {
@@ -139,7 +140,7 @@ func (h *fakeHub) restore(c fakeCopy) {
 
 // replace makes it another, empty hub.
 func (h *fakeHub) replace(uid string) {
-	h.restore(fakeCopy{1, map[string]*v1alpha1.Proxy{}, map[Key]*v1alpha1.ProxyReport{}, map[Key]*coordinationv1.Lease{}})
+	h.restore(fakeCopy{1, map[string]*v1alpha1.Proxy{}, map[watch.Key]*v1alpha1.ProxyReport{}, map[watch.Key]*coordinationv1.Lease{}})
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.uid = uid
@@ -171,7 +172,7 @@ func (h *fakeHub) GetProxy(ctx context.Context, name string) (out *v1alpha1.Prox
 }
 
 // each tells every process that watches its own objects.
-func (h *fakeHub) each(f func(*Own)) {
+func (h *fakeHub) each(f func(*watch.Self)) {
 	f(h.own)
 	for _, o := range h.others {
 		f(o)
@@ -183,7 +184,7 @@ func (h *fakeHub) put(px *v1alpha1.Proxy) *v1alpha1.Proxy {
 	px = px.DeepCopy()
 	px.ResourceVersion = h.next()
 	h.proxies[px.Name] = px
-	h.each(func(o *Own) { o.Set(px.DeepCopy(), px.ResourceVersion) })
+	h.each(func(o *watch.Self) { o.Set(px.DeepCopy(), px.ResourceVersion) })
 	return px.DeepCopy()
 }
 
@@ -262,7 +263,7 @@ func (h *fakeHub) ListReports(_ context.Context, name string) (out []v1alpha1.Pr
 
 func (h *fakeHub) GetReport(_ context.Context, namespace, name string) (out *v1alpha1.ProxyReport, err error) {
 	return out, h.call(func() error {
-		r := h.reports[Key{namespace, name}]
+		r := h.reports[watch.Key{Namespace: namespace, Name: name}]
 		if r == nil {
 			return apierrors.NewNotFound(anything, name)
 		}
@@ -275,16 +276,16 @@ func (h *fakeHub) GetReport(_ context.Context, namespace, name string) (out *v1a
 func (h *fakeHub) putReport(r *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 	r = r.DeepCopy()
 	r.ResourceVersion = h.next()
-	h.reports[keyOf(r)] = r
-	h.each(func(o *Own) { o.SetReport(r.DeepCopy()) })
+	h.reports[watch.KeyOf(r)] = r
+	h.each(func(o *watch.Self) { o.SetReport(r.DeepCopy()) })
 	return r.DeepCopy()
 }
 
 // dropReport deletes one likewise.
-func (h *fakeHub) dropReport(k Key) {
+func (h *fakeHub) dropReport(k watch.Key) {
 	delete(h.reports, k)
 	version := h.next()
-	h.each(func(o *Own) { o.DeleteReport(k.Namespace, version) })
+	h.each(func(o *watch.Self) { o.DeleteReport(k.Namespace, version) })
 }
 
 // fails is what becomes of a write of a namespace's report, if it fails.
@@ -305,7 +306,7 @@ func (h *fakeHub) fails(namespace string) error {
 	case "broken":
 		return errors.New("connection reset by peer")
 	case "hang":
-		time.Sleep(writeTimeout)
+		time.Sleep(watch.RequestTimeout)
 		return context.DeadlineExceeded
 	}
 	return nil
@@ -316,7 +317,7 @@ func (h *fakeHub) CreateReport(_ context.Context, r *v1alpha1.ProxyReport) (out 
 		return nil, err
 	}
 	return out, h.call(func() error {
-		k := keyOf(r)
+		k := watch.KeyOf(r)
 		switch {
 		case h.ending[r.Namespace]:
 			h.ended++
@@ -339,7 +340,7 @@ func (h *fakeHub) CreateReport(_ context.Context, r *v1alpha1.ProxyReport) (out 
 
 func (h *fakeHub) UpdateReport(_ context.Context, r *v1alpha1.ProxyReport) (out *v1alpha1.ProxyReport, err error) {
 	return out, h.call(func() error {
-		old := h.reports[keyOf(r)]
+		old := h.reports[watch.KeyOf(r)]
 		switch {
 		case h.forbid[r.Namespace]:
 			return apierrors.NewForbidden(anything, r.Name, errors.New("no"))
@@ -359,10 +360,10 @@ func (h *fakeHub) UpdateReport(_ context.Context, r *v1alpha1.ProxyReport) (out 
 
 func (h *fakeHub) DeleteReport(_ context.Context, namespace, name string) error {
 	return h.call(func() error {
-		if h.reports[Key{namespace, name}] == nil {
+		if h.reports[watch.Key{Namespace: namespace, Name: name}] == nil {
 			return apierrors.NewNotFound(anything, name)
 		}
-		h.dropReport(Key{namespace, name})
+		h.dropReport(watch.Key{Namespace: namespace, Name: name})
 		h.journal.add("delete %s", namespace)
 		return nil
 	})
@@ -370,7 +371,7 @@ func (h *fakeHub) DeleteReport(_ context.Context, namespace, name string) error 
 
 func (h *fakeHub) GetLease(_ context.Context, namespace, name string) (out *coordinationv1.Lease, err error) {
 	return out, h.call(func() error {
-		l := h.leases[Key{namespace, name}]
+		l := h.leases[watch.Key{Namespace: namespace, Name: name}]
 		if l == nil {
 			return apierrors.NewNotFound(anything, name)
 		}
@@ -381,25 +382,25 @@ func (h *fakeHub) GetLease(_ context.Context, namespace, name string) (out *coor
 
 func (h *fakeHub) CreateLease(_ context.Context, l *coordinationv1.Lease) (out *coordinationv1.Lease, err error) {
 	return out, h.call(func() error {
-		if h.leases[keyOf(l)] != nil {
+		if h.leases[watch.KeyOf(l)] != nil {
 			return apierrors.NewAlreadyExists(anything, l.Name)
 		}
 		out = l.DeepCopy()
 		out.ResourceVersion = h.next()
-		h.leases[keyOf(l)] = out.DeepCopy()
+		h.leases[watch.KeyOf(l)] = out.DeepCopy()
 		return nil
 	})
 }
 
 func (h *fakeHub) UpdateLease(_ context.Context, l *coordinationv1.Lease) (out *coordinationv1.Lease, err error) {
 	return out, h.call(func() error {
-		old := h.leases[keyOf(l)]
+		old := h.leases[watch.KeyOf(l)]
 		if old == nil || old.ResourceVersion != l.ResourceVersion {
 			return apierrors.NewConflict(anything, l.Name, errors.New("old version"))
 		}
 		out = l.DeepCopy()
 		out.ResourceVersion = h.next()
-		h.leases[keyOf(l)] = out.DeepCopy()
+		h.leases[watch.KeyOf(l)] = out.DeepCopy()
 		return nil
 	})
 }

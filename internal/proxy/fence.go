@@ -5,10 +5,15 @@ import (
 	"net/http/httptrace"
 	"sync/atomic"
 	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
 // fenceWithin bounds how long a hub that takes connections may take to say whether this proxy is fenced before the last-good file is served.
 const fenceWithin = 10 * time.Second
+
+const fenceRetryDelay = 50 * time.Millisecond
 
 // askFence reads the own Proxy live, and returns a channel that is closed once the last-good file may be served: who was fenced while
 // it didn't run must not serve what is another's by now. A hub that can't be reached within patience is not waited for.
@@ -22,10 +27,7 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 				close(answered)
 				return
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(backoff(askFrom, patience, tries)):
-			}
+			backoff.Sleep(ctx, l.retryDelay(fenceRetryDelay, initialSyncTimeout, tries))
 		}
 	}()
 	go func() {
@@ -36,7 +38,7 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 			return
 		case <-ctx.Done():
 			return
-		case <-time.After(patience):
+		case <-time.After(initialSyncTimeout):
 		}
 		if !reached.Load() {
 			return
@@ -52,7 +54,7 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 
 // readFence returns whether the hub has said whether this proxy is fenced, which Own knows then. It sets reached once there is a connection.
 func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
-	era, _ := l.inbox.Era()
+	era, _ := l.inbox.Generation()
 	px, err := l.o.Hub.GetProxy(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		ConnectDone: func(_, _ string, err error) {
 			if err == nil {
@@ -61,12 +63,12 @@ func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
 		},
 		GotConn: func(httptrace.GotConnInfo) { reached.Store(true) },
 	}), l.o.Name)
-	if lacks(err, l.o.Name) {
+	if watch.IsProxyNotFound(err, l.o.Name) {
 		return true
 	}
 	if err != nil {
 		l.log.Debug("own Proxy can't be read", "err", err)
 		return false
 	}
-	return l.own.heed(era, px)
+	return l.own.ObserveFence(era, px)
 }

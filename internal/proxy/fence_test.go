@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 )
@@ -45,7 +47,7 @@ func TestASlowHubsFenceIsReadBeforeTheFileIsServed(t *testing.T) {
 					settle(10 * time.Millisecond)
 					w.serves()
 				}
-				if _, err := ReadLastGood(dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
+				if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("last-good file of a fenced proxy: %v", err)
 				}
 			})
@@ -113,12 +115,12 @@ func TestAConnectionIsAHubThatIsThere(t *testing.T) {
 		if err := v1alpha1.AddToScheme(scheme); err != nil {
 			t.Fatal(err)
 		}
-		c, err := NewClient(&rest.Config{Host: at.Addr().String()}, scheme, "edge-1", func(string, error) {})
+		c, err := watch.NewClient(&rest.Config{Host: at.Addr().String()}, scheme, "edge-1", func(string, error) {})
 		if err != nil {
 			t.Fatal(err)
 		}
-		in := newInbox(func(Resource, string) {})
-		l := &loop{o: Options{Name: "edge-1", Hub: c}, inbox: in, own: newOwn(in), log: slog.New(slog.DiscardHandler)}
+		in := watch.NewInbox(func(watch.Resource, string) {})
+		l := &loop{o: Options{Name: "edge-1", Hub: c}, inbox: in, own: watch.NewSelf(in), log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		var r atomic.Bool

@@ -2,12 +2,12 @@ package proxy
 
 import (
 	"log/slog"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 )
 
@@ -41,14 +41,14 @@ func TestAFencedProxyServesNothingBeforeAReplacedHub(t *testing.T) {
 		w.hub.replace("another")
 		w.opened()
 		w.servesNothingFor(3 * time.Second)
-		for r := range resources {
-			if r == Addresses {
+		for r := range watch.NumResources {
+			if r == watch.Addresses {
 				continue
 			}
 			w.proxy.inbox.Replace(r, nil, w.next())
 			w.servesNothingFor(100 * time.Millisecond)
 		}
-		w.proxy.inbox.Replace(Addresses, nil, w.next())
+		w.proxy.inbox.Replace(watch.Addresses, nil, w.next())
 		w.servesNothingFor(time.Second)
 		// This one has not fenced it, and is followed.
 		w.set(f.web)
@@ -83,7 +83,7 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 		w.hub.mu.Lock()
 		w.hub.readOnly = true
 		w.hub.mu.Unlock()
-		w.proxy.inbox.Lost(OwnProxy)
+		w.proxy.inbox.Lost(watch.SelfProxy)
 		w.servesNothingFor(time.Second)
 		// The resources are known before the own Proxy.
 		w.list(f.all()...)
@@ -92,7 +92,7 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 		w.hub.readOnly = false
 		w.hub.mu.Unlock()
 		w.servesNothingFor(3 * time.Second)
-		if era, _ := w.proxy.inbox.Era(); era != 1 {
+		if era, _ := w.proxy.inbox.Generation(); era != 1 {
 			t.Errorf("era %d: it does not know that the hub was restored", era)
 		}
 		w.fence(nil)
@@ -104,47 +104,46 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 // All of the other hub may be known before the loop hears that it is another: nothing is claimed of what it did not run.
 func TestAFencedProxyDoesNotFreeze(t *testing.T) {
 	f := newFleet()
-	in := newInbox(func(Resource, string) {})
+	in := watch.NewInbox(func(watch.Resource, string) {})
 	o := Options{Pool: "edge", NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge"}) }, Logger: slog.New(slog.DiscardHandler)}
-	l := newLoop(o, in, newOwn(in), newMailbox(), nil, &atomic.Bool{})
-	in.Wrote(0, "one", "px", 5)
-	list := func(version, hub string, objects ...Object) {
-		for r := range resources {
-			var all []Object
+	l := (&Proxy{o: o, inbox: in, own: watch.NewSelf(in)}).newLoop(nil, nil, coldStarted)
+	in.RecordWrite(0, "one", "", 5)
+	list := func(version, hub string, objects ...watch.Object) {
+		for r := range watch.NumResources {
+			var all []watch.Object
 			for _, x := range objects {
-				if resourceOf(x) == r {
+				if watch.ResourceOf(x) == r {
 					all = append(all, x)
 				}
 			}
 			in.Replace(r, all, version)
 		}
-		q, _ := in.Question()
-		in.Answer(q, Answer{HubUID: hub, Proxy: &v1alpha1.Proxy{}})
+		q, _ := in.BeginVerification()
+		in.FinishVerification(q, watch.HubState{HubUID: hub, Proxy: &v1alpha1.Proxy{}})
 	}
-	in.memory.ProxyUID = ""
 	list("10", "one", f.all()...)
-	l.takeIn(ownState{Known: true})
+	l.takeIn(watch.SelfState{Known: true})
 	l.fenced = &v1alpha1.Fence{By: "manager"}
 	list("20", "two")
 	list("20", "two")
-	l.takeIn(ownState{Known: true})
-	if s := l.picture.state; s != nil || l.picture.behind || len(l.picture.shown[Addresses]) > 0 {
-		t.Errorf("frozen %+v, behind %v, %d addresses", s, l.picture.behind, len(l.picture.shown[Addresses]))
+	l.takeIn(watch.SelfState{Known: true})
+	if s := l.picture.Frozen(); s != nil || !l.picture.InSync() || len(l.builder.Program().Listeners) > 0 {
+		t.Errorf("frozen %+v, behind %v, %d listeners", s, !l.picture.InSync(), len(l.builder.Program().Listeners))
 	}
 }
 
 // Whatever the own Proxy's watch says while the hub is in doubt, it lifts no fence.
 func TestAHubInDoubtLiftsNoFence(t *testing.T) {
-	for name, says := range map[string]func(own *Own){
-		"it lacks the Proxy": func(own *Own) {
-			if err := (ownStore{own, own.era}).Replace(nil, "9000"); err != nil {
+	for name, says := range map[string]func(own *watch.Self){
+		"it lacks the Proxy": func(own *watch.Self) {
+			if err := own.ProxyStore(0).Replace(nil, "9000"); err != nil {
 				panic(err)
 			}
 		},
-		"it has one that is not fenced": func(own *Own) {
+		"it has one that is not fenced": func(own *watch.Self) {
 			px := &v1alpha1.Proxy{}
 			px.Name, px.ResourceVersion = "edge-1", "9000"
-			if err := (ownStore{own, own.era}).Replace([]any{px}, "9000"); err != nil {
+			if err := own.ProxyStore(0).Replace([]any{px}, "9000"); err != nil {
 				panic(err)
 			}
 		},
@@ -192,7 +191,7 @@ func TestAFenceThatWasNotAppliedIsNotForgotten(t *testing.T) {
 		w.hub.replace("another")
 		w.opened()
 		settle(time.Second)
-		for r := range resources {
+		for r := range watch.NumResources {
 			w.proxy.inbox.Replace(r, nil, w.next())
 		}
 		settle(time.Second)

@@ -10,14 +10,16 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
 // refusing is a world in which web's only port is refused, and which says so.
 func refusing(t *testing.T) *world {
 	w := newWorld(t, "")
 	w.dp.refuse[lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}] = "PortInUse"
-	l, a := loadBalancer("shop", "web", "192.0.2.1")
-	w.list(l, a, class())
+	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	w.list(l, a, proxytest.Class())
 	settle(2 * time.Second)
 	if r := w.report("shop"); r == nil || len(r.Refused) != 1 {
 		t.Fatalf("report %+v", r)
@@ -48,7 +50,7 @@ func TestAReportThatSomebodyDeletesIsWrittenAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := refusing(t)
 		defer w.stop()
-		w.foreign(func(h *fakeHub) { h.dropReport(Key{"shop", "edge-1"}) })
+		w.foreign(func(h *fakeHub) { h.dropReport(watch.Key{Namespace: "shop", Name: "edge-1"}) })
 		settle(100 * time.Millisecond)
 		w.stillRefused("deleted")
 	})
@@ -60,7 +62,7 @@ func TestAReportThatSomebodyChangesIsWrittenAgain(t *testing.T) {
 		defer w.stop()
 		change := func() {
 			w.foreign(func(h *fakeHub) {
-				r := h.reports[Key{"shop", "edge-1"}].DeepCopy()
+				r := h.reports[watch.Key{Namespace: "shop", Name: "edge-1"}].DeepCopy()
 				r.Refused = nil
 				h.putReport(r)
 			})
@@ -88,7 +90,7 @@ func TestWhatHappenedToReportsBetweenTwoWatchesIsSeen(t *testing.T) {
 		w := refusing(t)
 		defer w.stop()
 		w.foreign(func(h *fakeHub) {
-			delete(h.reports, Key{"shop", "edge-1"})
+			delete(h.reports, watch.Key{Namespace: "shop", Name: "edge-1"})
 			h.own.ReplaceReports(nil, h.next())
 		})
 		settle(100 * time.Millisecond)
@@ -109,10 +111,10 @@ func TestALostGoneIsSaidAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class(), targetGroup("shop", node(1, v1alpha1.TargetDraining)))
+		w.list(proxytest.Class(), proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
 		settle(time.Minute)
 		w.reports("shop", "n1 Gone 0")
-		w.foreign(func(h *fakeHub) { h.dropReport(Key{"shop", "edge-1"}) })
+		w.foreign(func(h *fakeHub) { h.dropReport(watch.Key{Namespace: "shop", Name: "edge-1"}) })
 		settle(100 * time.Millisecond)
 		w.reports("shop", "n1 Gone 0")
 	})

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
 // What is served against the ledger in a namespace that the hub has no more can't be reported there: the Proxy says so, and
@@ -41,7 +43,7 @@ func TestNamespacesThatTheHubLacksAreNamed(t *testing.T) {
 		if got := elsewhere(); len(got) != 1 || got[0].Namespace != "lab" || got[0].Address != "192.0.2.2" || got[0].LoadBalancer != "api" || !slices.Equal(got[0].Ports, []string{"TCP/80"}) {
 			t.Errorf("elsewhere it reports %+v", got)
 		}
-		for _, o := range []Object{f.webAt, f.ownAt, f.apiAt} {
+		for _, o := range []watch.Object{f.webAt, f.ownAt, f.apiAt} {
 			w.set(o)
 		}
 		settle(time.Second)
@@ -105,8 +107,8 @@ func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 		w := restored(t, "", f)
 		defer w.stop()
 		w.list(f.web, f.webNodes, f.class_, f.shop)
-		w.set(tenant("lab", 1, 1))
-		w.set(tenant("shop", 1, 1))
+		w.set(proxytest.Tenant("lab", 1, 1))
+		w.set(proxytest.Tenant("shop", 1, 1))
 		moved := f.webNodes.DeepCopyObject().(*v1alpha1.TargetGroup)
 		moved.Generation, moved.Spec.Targets[0].Addresses = 2, []string{"10.0.0.2"}
 		w.set(moved)
@@ -126,7 +128,7 @@ func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 		w.members("10.0.0.3")
 
 		// What is entered may be taken out again by another's word. Then it is told again, and served on.
-		w.set(phased(f.webAt, v1alpha1.AddressReleasing))
+		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
 		w.delete(f.web)
 		settle(time.Second)
 		w.wantAgainst("shop", "192.0.2.1 web TCP/80")
@@ -134,7 +136,7 @@ func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 		w.set(f.webAt)
 		w.set(f.web)
 		// A namespace of which nothing is served waits for the ledger.
-		fresh, freshAt := loadBalancer("fresh", "web", "192.0.2.4")
+		fresh, freshAt := proxytest.LoadBalancer("fresh", "web", "192.0.2.4")
 		w.set(fresh)
 		w.set(freshAt)
 		w.set(f.ownAt)
@@ -157,9 +159,9 @@ func TestOneThatIsNewSaysThatItSawNoChange(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.opened()
-		w.list(class(), tenant("shop", 3, 3))
+		w.list(proxytest.Class(), proxytest.Tenant("shop", 3, 3))
 		settle(time.Second)
-		w.set(tenant("shop", 4, 4))
+		w.set(proxytest.Tenant("shop", 4, 4))
 		settle(time.Second)
 		if st := w.status(); st.Epoch != 4 || st.ThawedEpoch != 0 {
 			t.Errorf("epoch %d, and %d in which it thawed", st.Epoch, st.ThawedEpoch)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -45,12 +47,12 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		web := f.web.DeepCopy()
 		web.Generation, web.Spec.Ports[0].TargetPort = 2, 9090
 		w.set(web)
-		w.set(tenant("shop", 1, 0))
+		w.set(proxytest.Tenant("shop", 1, 0))
 		settle(time.Second)
 		w.serves(ours...)
 		w.members("10.0.0.1")
 		w.set(f.webNodes)
-		w.set(tenant("shop", 1, 1))
+		w.set(proxytest.Tenant("shop", 1, 1))
 		settle(time.Second)
 		w.members("10.0.0.1")
 		if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) || st.Epoch != 0 {
@@ -67,12 +69,12 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		settle(time.Hour)
 		w.serves(ours...)
 		w.set(f.api)
-		w.set(tenant("lab", 1, 1))
+		w.set(proxytest.Tenant("lab", 1, 1))
 		settle(time.Second)
 		w.isThawed(1)
 		w.serves(ours...)
 		// It follows the hub as ever.
-		w.set(phased(f.webAt, v1alpha1.AddressReleasing))
+		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
 		settle(time.Second)
 		w.serves(ours[1:]...)
 	})
@@ -97,7 +99,7 @@ func TestBumpedRevisionsDoNotHideARestoredHub(t *testing.T) {
 		w.hub.restore(old)
 		w.version += 1_000_000
 		// The watches resume, as if nothing had been, and tell of what never was.
-		for r := range resources {
+		for r := range watch.NumResources {
 			w.proxy.inbox.Opened(r)
 		}
 		w.delete(f.web)
@@ -196,7 +198,7 @@ func TestAReplacedHubFreezesWhatIsServed(t *testing.T) {
 			t.Errorf("status %+v before the first hub again", st)
 		}
 		w.serves(ours...)
-		w.set(phased(f.webAt, v1alpha1.AddressReleasing))
+		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
 		settle(time.Second)
 		w.serves(ours[1:]...)
 	})
@@ -254,7 +256,7 @@ func TestAHubThatDoesNotSayWhoItIsIsWaitedFor(t *testing.T) {
 		w.hub.leave()
 		w.lost()
 		w.opened()
-		for r := range resources {
+		for r := range watch.NumResources {
 			w.proxy.inbox.Opened(r)
 		}
 		w.delete(f.webAt)
@@ -284,7 +286,7 @@ func TestAFencedProxyThaws(t *testing.T) {
 			t.Errorf("condition %+v", c)
 		}
 		w.fence(nil)
-		w.set(tenant("shop", 1, 1))
+		w.set(proxytest.Tenant("shop", 1, 1))
 		settle(time.Second)
 		w.serves()
 		if st := w.status(); st.Epoch != 1 || st.ThawedEpoch != 0 {
@@ -337,8 +339,8 @@ func TestAProcessThatStartsBeforeAChangedHubIsFrozen(t *testing.T) {
 				for _, o := range f.all() {
 					w.set(o)
 				}
-				w.set(tenant("shop", 1, 1))
-				w.set(tenant("lab", 1, 1))
+				w.set(proxytest.Tenant("shop", 1, 1))
+				w.set(proxytest.Tenant("lab", 1, 1))
 				settle(time.Second)
 				w.isThawed(1)
 				w.serves(ours...)
@@ -349,7 +351,7 @@ func TestAProcessThatStartsBeforeAChangedHubIsFrozen(t *testing.T) {
 				w.restart(dir)
 				w.opened()
 				settle(time.Second)
-				w.list(append(f.all()[:8:8], tenant("shop", 1, 1), tenant("lab", 1, 1))...)
+				w.list(append(f.all()[:8:8], proxytest.Tenant("shop", 1, 1), proxytest.Tenant("lab", 1, 1))...)
 				settle(time.Second)
 				w.serves(ours...)
 				if st := w.status(); len(st.AppliedResourceVersions) == 0 || st.Epoch != 1 || st.ThawedEpoch != 1 || w.condition().Type != "" {
@@ -396,7 +398,7 @@ func TestAnEpochThatWasHeardWhileFrozenIsNotTakenForTheNext(t *testing.T) {
 				w := restored(t, dir, f)
 				defer func() { w.stop() }()
 				all := f.all()
-				all[8], all[9] = tenant("shop", 1, 1), tenant("lab", 1, 0)
+				all[8], all[9] = proxytest.Tenant("shop", 1, 1), proxytest.Tenant("lab", 1, 0)
 				w.list(all...)
 				settle(time.Second)
 				if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) {
@@ -425,8 +427,8 @@ func TestAnEpochThatWasHeardWhileFrozenIsNotTakenForTheNext(t *testing.T) {
 				if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || st.Epoch != 1 {
 					t.Fatalf("status %+v before agents have written all again", st)
 				}
-				w.set(tenant("shop", 2, 2))
-				w.set(tenant("lab", 2, 2))
+				w.set(proxytest.Tenant("shop", 2, 2))
+				w.set(proxytest.Tenant("lab", 2, 2))
 				settle(time.Second)
 				w.members("10.0.0.1")
 				w.isThawed(2)
@@ -469,7 +471,7 @@ func TestWhoComesBackWithoutItsProxyLeavesToOthersWhatIsTheirs(t *testing.T) {
 					w.opened()
 					settle(time.Second)
 				}
-				rival, rivalAt := loadBalancer("rival", "web", f.webAt.Name)
+				rival, rivalAt := proxytest.LoadBalancer("rival", "web", f.webAt.Name)
 				w.list(rival, rivalAt, f.ownAt, f.class_, f.shop)
 				settle(time.Second)
 				w.isFrozen(v1alpha1.ReasonHubRestored)
@@ -515,7 +517,7 @@ func TestHubChangedIsSaidBeforeTheLeaseIsRenewed(t *testing.T) {
 		renewed := func() bool {
 			w.hub.mu.Lock()
 			defer w.hub.mu.Unlock()
-			k := Key{v1alpha1.SystemNamespace, "edge-1"}
+			k := watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}
 			return w.hub.leases[k].ResourceVersion != old.leases[k].ResourceVersion
 		}
 		for range 30_000 {
@@ -536,19 +538,19 @@ func TestANextProcessTakesOverWhatIsFrozen(t *testing.T) {
 	first := s.start(nil)
 	s.writes(first)
 	s.hub.replace("another")
-	for r := range resources + 1 {
+	for r := range watch.NumResources + 1 {
 		first.inbox.Lost(r)
 	}
 	s.frozen(first)
 	next := s.startBlind(nil)
 	s.frozen(next)
-	for r := range resources {
+	for r := range watch.NumResources {
 		next.inbox.Replace(r, nil, "5")
 	}
 	s.until("the next process to say what it serves against the ledger", func() bool {
 		s.hub.mu.Lock()
 		defer s.hub.mu.Unlock()
-		r := s.hub.reports[Key{"red", "edge-1"}]
+		r := s.hub.reports[watch.Key{Namespace: "red", Name: "edge-1"}]
 		return r != nil && r.Boot == next.boot && len(r.Serves) == 1 && r.Serves[0].LoadBalancer == "web" && len(r.Serves[0].Ports) == 2
 	})
 	if err := s.answers(); err != nil {
@@ -596,37 +598,37 @@ func TestAHubInDoubtHearsNothing(t *testing.T) {
 
 // A status write of before the change may be answered after it.
 func TestALateAnswerDoesNotCountInAnotherHub(t *testing.T) {
-	in := newInbox(func(Resource, string) {})
-	in.Wrote(0, "one", "px", 5)
-	in.Lost(OwnProxy)
-	q, _ := in.Question()
-	in.Answer(q, Answer{HubUID: "two"})
-	in.Wrote(0, "one", "px", 6)
-	in.Lost(OwnProxy)
-	q, _ = in.Question()
-	in.Answer(q, Answer{HubUID: "two"})
-	if era, _ := in.Era(); era != 1 || in.Frozen() == nil || in.Memory().Seq != 5 {
-		t.Errorf("era %d, frozen %v, memory %+v", era, in.Frozen(), in.Memory())
+	in := watch.NewInbox(func(watch.Resource, string) {})
+	in.RecordWrite(0, "one", "px", 5)
+	in.Lost(watch.SelfProxy)
+	q, _ := in.BeginVerification()
+	in.FinishVerification(q, watch.HubState{HubUID: "two"})
+	in.RecordWrite(0, "one", "px", 6)
+	in.Lost(watch.SelfProxy)
+	q, _ = in.BeginVerification()
+	in.FinishVerification(q, watch.HubState{HubUID: "two"})
+	if era, _ := in.Generation(); era != 1 || in.Frozen() == nil || in.Identity().Seq != 5 {
+		t.Errorf("era %d, frozen %v, memory %+v", era, in.Frozen(), in.Identity())
 	}
 }
 
 // While its watch stands, a read that misses the own Proxy is only earlier than the watch.
 func TestAReadIsEarlierThanTheWatch(t *testing.T) {
-	in := newInbox(func(Resource, string) {})
-	in.Wrote(0, "one", "px", 5)
-	in.Opened(OwnProxy)
-	q, _ := in.Question()
-	in.Answer(q, Answer{"one", &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "px"}, Status: v1alpha1.ProxyStatus{Seq: 5}}})
-	in.Doubt()
-	q, _ = in.Question()
-	in.Answer(q, Answer{HubUID: "one"})
-	if in.Sure() || in.Frozen() != nil {
-		t.Errorf("sure %v, frozen %v before the watch spoke", in.Sure(), in.Frozen())
+	in := watch.NewInbox(func(watch.Resource, string) {})
+	in.RecordWrite(0, "one", "px", 5)
+	in.Opened(watch.SelfProxy)
+	q, _ := in.BeginVerification()
+	in.FinishVerification(q, watch.HubState{HubUID: "one", Proxy: &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "px"}, Status: v1alpha1.ProxyStatus{Seq: 5}}})
+	in.RequestVerification()
+	q, _ = in.BeginVerification()
+	in.FinishVerification(q, watch.HubState{HubUID: "one"})
+	if in.Verified() || in.Frozen() != nil {
+		t.Errorf("sure %v, frozen %v before the watch spoke", in.Verified(), in.Frozen())
 	}
-	in.OwnDeleted()
-	q, _ = in.Question()
-	in.Answer(q, Answer{HubUID: "one"})
-	if !in.Sure() || in.Frozen() != nil {
-		t.Errorf("sure %v, frozen %v after it", in.Sure(), in.Frozen())
+	in.SelfDeleted()
+	q, _ = in.BeginVerification()
+	in.FinishVerification(q, watch.HubState{HubUID: "one"})
+	if !in.Verified() || in.Frozen() != nil {
+		t.Errorf("sure %v, frozen %v after it", in.Verified(), in.Frozen())
 	}
 }

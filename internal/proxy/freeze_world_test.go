@@ -8,38 +8,29 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
-
-// A hub that is not the one that it was.
-
-// tenant is one with a namespace of its name, in an epoch of the hub, and of its agent.
-func tenant(name string, hub, agent int64) *v1alpha1.Tenant {
-	return &v1alpha1.Tenant{
-		ObjectMeta: metav1.ObjectMeta{Name: name, UID: "t", Generation: 1},
-		Spec:       v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}},
-		Status:     v1alpha1.TenantStatus{HubEpoch: hub, AgentEpoch: agent},
-	}
-}
 
 // fleetOf are two tenants' objects, and a namespace of no Tenant.
 type fleetOf struct {
 	web, api, own          *clusterv1.LoadBalancer
 	webAt, apiAt, ownAt    *v1alpha1.Address
-	webNodes, class_, shop Object
+	webNodes, class_, shop watch.Object
 }
 
 func newFleet() fleetOf {
-	f := fleetOf{webNodes: targetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}}), class_: class(), shop: tenant("shop", 0, 0)}
-	f.web, f.webAt = loadBalancer("shop", "web", "192.0.2.1")
-	f.api, f.apiAt = loadBalancer("lab", "api", "192.0.2.2")
-	f.own, f.ownAt = loadBalancer("ops", "own", "192.0.2.3")
+	f := fleetOf{webNodes: proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}}), class_: proxytest.Class(), shop: proxytest.Tenant("shop", 0, 0)}
+	f.web, f.webAt = proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	f.api, f.apiAt = proxytest.LoadBalancer("lab", "api", "192.0.2.2")
+	f.own, f.ownAt = proxytest.LoadBalancer("ops", "own", "192.0.2.3")
 	return f
 }
 
-func (f fleetOf) all() []Object {
-	return []Object{f.web, f.webAt, f.webNodes, f.api, f.apiAt, f.own, f.ownAt, f.class_, f.shop, tenant("lab", 0, 0)}
+func (f fleetOf) all() []watch.Object {
+	return []watch.Object{f.web, f.webAt, f.webNodes, f.api, f.apiAt, f.own, f.ownAt, f.class_, f.shop, proxytest.Tenant("lab", 0, 0)}
 }
 
 // ours are the sockets of a fleet.
@@ -47,14 +38,14 @@ var ours = []string{"192.0.2.1:80/TCP", "192.0.2.2:80/TCP", "192.0.2.3:80/TCP"}
 
 // lost has all watches break, as when an API server ends.
 func (w *world) lost() {
-	for r := range resources + 1 {
+	for r := range watch.NumResources + 1 {
 		w.proxy.inbox.Lost(r)
 	}
 }
 
 // opened opens the own Proxy's watch; the others' lists open theirs.
 func (w *world) opened() {
-	w.proxy.inbox.Opened(OwnProxy)
+	w.proxy.inbox.Opened(watch.SelfProxy)
 	w.hub.mu.Lock()
 	px := w.hub.proxies["edge-1"].DeepCopy()
 	w.hub.mu.Unlock()
@@ -114,10 +105,10 @@ func (w *world) wantAgainst(namespace string, want ...string) {
 func restored(t *testing.T, dir string, f fleetOf) *world {
 	w := newWorld(t, dir)
 	w.opened()
-	w.list(f.class_, tenant("shop", 0, 0))
+	w.list(f.class_, proxytest.Tenant("shop", 0, 0))
 	settle(time.Second)
 	old := w.hub.copy()
-	w.set(tenant("lab", 0, 0))
+	w.set(proxytest.Tenant("lab", 0, 0))
 	for _, o := range f.all() {
 		w.set(o)
 	}

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
 // A namespace whose reports the hub does not take, in whatever way it does not, holds up nobody else.
@@ -20,10 +21,10 @@ func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, "")
 				defer w.stop()
-				w.list(class())
+				w.list(proxytest.Class())
 				settle(2 * time.Second)
 				w.foreign(func(h *fakeHub) { h.trouble["bad"] = how })
-				bad, good := targetGroup("bad", node(1, v1alpha1.TargetDraining)), targetGroup("good", node(1, v1alpha1.TargetDraining))
+				bad, good := proxytest.TargetGroup("bad", node(1, v1alpha1.TargetDraining)), proxytest.TargetGroup("good", node(1, v1alpha1.TargetDraining))
 				w.set(bad)
 				w.set(good)
 				last := fmt.Sprint(w.version)
@@ -63,10 +64,10 @@ func TestAHubThatWasAwayHoldsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(2 * time.Second)
 		w.hub.leave()
-		w.set(targetGroup("shop", node(1, v1alpha1.TargetDraining)))
+		w.set(proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
 		settle(5 * time.Minute)
 		w.hub.comeBack()
 		settle(2500 * time.Millisecond)
@@ -82,10 +83,10 @@ func TestAHubThatHungHoldsNothingForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(2 * time.Second)
 		w.foreign(func(h *fakeHub) { h.hung = true })
-		w.set(targetGroup("shop", node(1, v1alpha1.TargetDraining)))
+		w.set(proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
 		settle(time.Minute)
 		w.foreign(func(h *fakeHub) { h.hung = false })
 		settle(10 * time.Second)
@@ -110,8 +111,8 @@ func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
 		refuse("192.0.2.1")
 		refuse("192.0.2.2")
 		w.foreign(func(h *fakeHub) { h.ending["shop"] = true })
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(class(), l, a, targetGroup("shop", node(1, "")))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(proxytest.Class(), l, a, proxytest.TargetGroup("shop", node(1, "")))
 		settle(time.Second)
 		if st := w.status(); !slices.Equal(st.Held, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status %+v, wanted [shop] held", st)
@@ -123,7 +124,7 @@ func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
 			t.Errorf("%d writes to a namespace that ends", n)
 		}
 		w.foreign(func(h *fakeHub) { delete(h.ending, "shop") })
-		next, at := loadBalancer("shop", "api", "192.0.2.2")
+		next, at := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
 		w.set(next)
 		w.set(at)
 		settle(time.Second)

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
 // ask has a manager ask the proxy.
@@ -25,14 +28,14 @@ func (w *world) ask(question string) {
 func (w *world) renewal() string {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
-	return w.hub.leases[Key{v1alpha1.SystemNamespace, "edge-1"}].ResourceVersion
+	return w.hub.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}].ResourceVersion
 }
 
 func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(13 * time.Second) // It has renewed twice.
 		before, statuses := w.renewal(), w.statuses()
 		w.ask("one")
@@ -57,13 +60,13 @@ func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
 		if renewals < 9 || renewals > 11 {
 			t.Errorf("%d renewals in ten seconds of questions", renewals)
 		}
-		settle(askedEvery)
+		settle(report.MinRenewInterval)
 		before = w.renewal()
-		settle(leaseEvery/2 - askedEvery - time.Millisecond)
+		settle(report.RenewInterval/2 - report.MinRenewInterval - time.Millisecond)
 		if w.renewal() != before {
 			t.Error("it was renewed again too soon")
 		}
-		settle(leaseEvery)
+		settle(report.RenewInterval)
 		if w.renewal() == before {
 			t.Error("after an answer it was never renewed")
 		}
@@ -78,14 +81,14 @@ func TestTheLeaseIsRenewedAsSoonAsTheHubIsKnownAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(13 * time.Second)
 		w.hub.leave()
-		w.proxy.inbox.Doubt()
+		w.proxy.inbox.RequestVerification()
 		settle(time.Minute)
 		before := w.renewal()
 		w.hub.comeBack()
-		for !w.proxy.inbox.Sure() {
+		for !w.proxy.inbox.Verified() {
 			if w.renewal() != before {
 				t.Fatal("the Lease was renewed while the hub was in doubt")
 			}

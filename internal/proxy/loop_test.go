@@ -13,6 +13,9 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -20,11 +23,11 @@ func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		for _, r := range []Resource{Addresses, LoadBalancers, Classes, TargetGroups} {
-			var objects []Object
-			for _, o := range []Object{l, a, class()} {
-				if resourceOf(o) == r {
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		for _, r := range []watch.Resource{watch.Addresses, watch.LoadBalancers, watch.Classes, watch.TargetGroups} {
+			var objects []watch.Object
+			for _, o := range []watch.Object{l, a, proxytest.Class()} {
+				if watch.ResourceOf(o) == r {
 					objects = append(objects, o)
 				}
 			}
@@ -37,7 +40,7 @@ func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
 		if w.proxy.Ready() || w.status().Phase != v1alpha1.ProxyStarting {
 			t.Errorf("ready %v, phase %q before the first view", w.proxy.Ready(), w.status().Phase)
 		}
-		w.proxy.inbox.Replace(Tenants, nil, w.next())
+		w.proxy.inbox.Replace(watch.Tenants, nil, w.next())
 		settle(time.Millisecond)
 		w.serves("192.0.2.1:80/TCP")
 		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[ack.Tenants] != "105" {
@@ -52,8 +55,8 @@ func TestNotBeforeItIsRegistered(t *testing.T) {
 		w.hub.leave()
 		w.start("")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(3 * time.Second)
 		w.serves()
 		w.hub.comeBack()
@@ -67,10 +70,10 @@ func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.dp.slow = 10 * time.Millisecond
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(time.Second)
 		_, before := w.dp.served()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.set(l)
 		w.set(a)
 		settle(25 * time.Millisecond)
@@ -78,7 +81,7 @@ func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
 
 		// A hundred while one Apply runs are one Apply more.
 		for i := range 100 {
-			l, a := loadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
+			l, a := proxytest.LoadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
 			w.set(l)
 			w.set(a)
 			if i == 0 {
@@ -100,8 +103,8 @@ func TestStatusWritesOfOthersCostNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class(), targetGroup("shop"))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop"))
 		settle(5 * time.Second)
 		statuses := w.statuses()
 		_, applies := w.dp.served()
@@ -111,13 +114,13 @@ func TestStatusWritesOfOthersCostNothing(t *testing.T) {
 			w.set(o)
 			settle(100 * time.Millisecond)
 		}
-		w.proxy.inbox.Bookmark(Tenants, w.next())
+		w.proxy.inbox.Bookmark(watch.Tenants, w.next())
 		last := fmt.Sprint(w.version)
 		settle(20 * time.Second)
 		if _, now := w.dp.served(); now != applies || w.statuses() != statuses {
 			t.Errorf("%d applies and %d writes of status for nothing", now-applies, w.statuses()-statuses)
 		}
-		lease := w.hub.leases[Key{v1alpha1.SystemNamespace, "edge-1"}]
+		lease := w.hub.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}]
 		if got := lease.Annotations[v1alpha1.AnnotationAppliedResourceVersions]; !strings.Contains(got, last) {
 			t.Errorf("lease says %s, wanted the bookmark's version %s in it", got, last)
 		}
@@ -128,13 +131,13 @@ func TestARelistRemovesWhatIsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		l2, a2 := loadBalancer("shop", "api", "192.0.2.2")
-		w.list(l, a, l2, a2, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		l2, a2 := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
+		w.list(l, a, l2, a2, proxytest.Class())
 		settle(time.Second)
 		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
-		w.proxy.inbox.Replace(Addresses, []Object{a2.DeepCopy()}, w.next())
-		w.proxy.inbox.Replace(LoadBalancers, []Object{l2.DeepCopy()}, w.next())
+		w.proxy.inbox.Replace(watch.Addresses, []watch.Object{a2.DeepCopy()}, w.next())
+		w.proxy.inbox.Replace(watch.LoadBalancers, []watch.Object{l2.DeepCopy()}, w.next())
 		settle(time.Millisecond)
 		w.serves("192.0.2.2:80/TCP")
 	})
@@ -144,11 +147,11 @@ func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(time.Second)
 		through := w.status().AppliedResourceVersions
 		w.dp.fail(1)
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.set(l)
 		w.set(a)
 		settle(5 * time.Second)
@@ -156,7 +159,7 @@ func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
 		if !maps.Equal(st.AppliedResourceVersions, through) {
 			t.Errorf("through moved to %+v though nothing was applied", st.AppliedResourceVersions)
 		}
-		if c := st.Conditions[0]; c.Status != metav1.ConditionFalse || c.Reason != ReasonApplyFailed {
+		if c := st.Conditions[0]; c.Status != metav1.ConditionFalse || c.Reason != report.ReasonApplyFailed {
 			t.Errorf("condition %+v", c)
 		}
 		w.dp.fail(0)
@@ -175,10 +178,10 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 		defer w.stop()
 		w.hub.fail(0.1)
 		w.dp.fail(0.1)
-		w.list(class())
+		w.list(proxytest.Class())
 		var want []string
 		for i := range 50 {
-			l, a := loadBalancer(fmt.Sprint("t", i%7), fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
+			l, a := proxytest.LoadBalancer(fmt.Sprint("t", i%7), fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
 			w.set(l)
 			w.set(a)
 			settle(30 * time.Millisecond)
@@ -211,8 +214,8 @@ func TestFencedProxyServesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(time.Second)
 		fence := func(f *v1alpha1.Fence) {
 			w.hub.mu.Lock()
@@ -224,12 +227,12 @@ func TestFencedProxyServesNothing(t *testing.T) {
 		}
 		fence(&v1alpha1.Fence{By: "me", Reason: "burnt"})
 		w.serves()
-		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Frontends != 0 || st.Conditions[0].Reason != ReasonFenced {
+		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Frontends != 0 || st.Conditions[0].Reason != report.ReasonFenced {
 			t.Errorf("status of a fenced proxy: %+v", st)
 		}
 		fence(nil)
 		w.serves("192.0.2.1:80/TCP")
-		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != ReasonServing || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
+		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != report.ReasonServing || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status after the fence was lifted: %+v", st)
 		}
 	})
@@ -239,9 +242,9 @@ func TestProbesAreThoseOfMembersThatMayGetConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		l2, a2 := loadBalancer("shop", "api", "192.0.2.2")
-		w.list(l, a, l2, a2, class(), targetGroup("shop",
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		l2, a2 := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
+		w.list(l, a, l2, a2, proxytest.Class(), proxytest.TargetGroup("shop",
 			v1alpha1.Target{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}},
 			v1alpha1.Target{Name: "n2", UID: "u2", Addresses: []string{"10.0.0.2"}, State: v1alpha1.TargetDraining}))
 		settle(time.Second)
@@ -263,8 +266,8 @@ func TestARefusedPortIsTriedAgain(t *testing.T) {
 		defer w.stop()
 		socket := lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}
 		w.dp.refuse[socket] = "PortInUse"
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(100 * time.Millisecond)
 		r := w.report("shop")
 		if r == nil || len(r.Refused) != 1 || r.Refused[0].LoadBalancer != "web" || r.Refused[0].Problem.Reason != "PortInUse" || r.Boot != w.proxy.Boot() {

@@ -1,11 +1,12 @@
 package proxy
 
 import (
-	"strconv"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -17,10 +18,7 @@ type Metrics struct {
 	buildTime prometheus.Histogram
 	lagTime   prometheus.Histogram
 	size      *prometheus.GaugeVec
-	versions  *prometheus.GaugeVec
-	writes    *prometheus.CounterVec
-	fileTime  prometheus.Histogram
-	fileFails prometheus.Counter
+	reporter  *report.Metrics
 }
 
 // NewMetrics registers the metrics with r, once a process.
@@ -45,37 +43,18 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			Name: "fairlead_proxy_program_size",
 			Help: "What the applied Program holds, by kind: tenants, listeners, frontends, pools, groups, members, probes.",
 		}, []string{"kind"}),
-		versions: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "fairlead_proxy_through_resource_version",
-			Help: "Resource version that the proxy's status says it is through, by resource.",
-		}, []string{"resource"}),
-		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_proxy_writes_total",
-			Help: "Writes to the hub by object (status, report, lease) and result (written, deleted, conflict, failed).",
-		}, []string{"object", "result"}),
-		fileTime: histogram("fairlead_proxy_file_duration_seconds", "Time that a write of the last-good file took."),
-		fileFails: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "fairlead_proxy_file_failures_total",
-			Help: "Writes of the last-good file that failed; nothing is reported meanwhile.",
-		}),
+		reporter: report.NewMetrics(r, short),
 	}
-	r.MustRegister(m.events, m.applies, m.applyTime, m.buildTime, m.lagTime, m.size, m.versions, m.writes, m.fileTime, m.fileFails)
+	r.MustRegister(m.events, m.applies, m.applyTime, m.buildTime, m.lagTime, m.size)
 	return m
 }
 
-func (m *Metrics) event(r Resource, kind string) { m.events.WithLabelValues(r.String(), kind).Inc() }
-func (m *Metrics) built(d time.Duration)         { m.buildTime.Observe(d.Seconds()) }
-func (m *Metrics) lag(d time.Duration)           { m.lagTime.Observe(d.Seconds()) }
-func (m *Metrics) probes(n int)                  { m.size.WithLabelValues("probes").Set(float64(n)) }
-func (m *Metrics) write(result, object string)   { m.writes.WithLabelValues(object, result).Inc() }
-
-func (m *Metrics) filed(err error, d time.Duration) {
-	if err != nil {
-		m.fileFails.Inc()
-		return
-	}
-	m.fileTime.Observe(d.Seconds())
+func (m *Metrics) event(r watch.Resource, kind string) {
+	m.events.WithLabelValues(r.String(), kind).Inc()
 }
+func (m *Metrics) built(d time.Duration) { m.buildTime.Observe(d.Seconds()) }
+func (m *Metrics) lag(d time.Duration)   { m.lagTime.Observe(d.Seconds()) }
+func (m *Metrics) probes(n int)          { m.size.WithLabelValues("probes").Set(float64(n)) }
 
 func (m *Metrics) applied(o dataplane.Outcome, err error, d time.Duration) {
 	result := map[dataplane.Result]string{dataplane.None: "none", dataplane.Hot: "hot", dataplane.Reload: "reload"}[o.How]
@@ -84,14 +63,6 @@ func (m *Metrics) applied(o dataplane.Outcome, err error, d time.Duration) {
 	}
 	m.applies.WithLabelValues(result).Inc()
 	m.applyTime.Observe(d.Seconds())
-}
-
-func (m *Metrics) through(v Versions) {
-	for r := range resources {
-		if n, err := strconv.ParseUint(v[r], 10, 64); err == nil {
-			m.versions.WithLabelValues(r.String()).Set(float64(n))
-		}
-	}
 }
 
 func (m *Metrics) program(p *lb.Program) {

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -43,8 +44,8 @@ func TestNamesOfTargetsAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class(), targetGroup("shop", named("")))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", named("")))
 		settle(time.Second)
 		w.serves("192.0.2.1:80/TCP")
 		w.members()
@@ -87,8 +88,8 @@ func TestAddressesThatAreLeftOutAreReported(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, "")
 				defer w.stop()
-				l, a := loadBalancer("shop", "web", "192.0.2.1")
-				w.list(l, a, class(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop", UID: "t", Generation: 1}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}, targetGroup("shop", named("")))
+				l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+				w.list(l, a, proxytest.Class(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop", UID: "t", Generation: 1}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}, proxytest.TargetGroup("shop", named("")))
 				w.checker.find(lb.Healthy)
 				w.names.stand("elb.example.com", nil, c.addresses...)
 				settle(2 * time.Second)
@@ -118,8 +119,8 @@ func TestNamesOfTheLastGoodFileAreFollowedToo(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, dir)
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class(), targetGroup("shop", named("")))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", named("")))
 		settle(time.Second)
 		w.stop()
 		names := w.names
@@ -144,10 +145,10 @@ func TestWhatIsServedWithoutSomethingIsReported(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.dp.without = true
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: 81})
 		a.Spec.Holders[0].Ports = append(a.Spec.Holders[0].Ports, "TCP/81")
-		w.list(l, a, class())
+		w.list(l, a, proxytest.Class())
 		settle(time.Second)
 		w.serves("192.0.2.1:80/TCP", "192.0.2.1:81/TCP")
 		r := w.report("shop")
@@ -169,12 +170,12 @@ func TestATargetIsGoneWithItsLastAddress(t *testing.T) {
 			}
 			return o
 		}
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.names.stand("elb.example.com", nil, "10.0.0.1", "10.0.0.2")
-		w.list(l, a, class(), targetGroup("shop", named("")))
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", named("")))
 		settle(time.Second)
 		w.dp.observe(open(3))
-		drained := targetGroup("shop", named(v1alpha1.TargetDraining))
+		drained := proxytest.TargetGroup("shop", named(v1alpha1.TargetDraining))
 		drained.Generation = 2
 		w.set(drained)
 		settle(time.Second)

@@ -52,6 +52,10 @@ func (p *probes) update(program *lb.Program) (all map[lb.TenantID]map[lb.Probe]s
 
 func probesOf(t *lb.Snapshot) map[lb.Probe]struct{} {
 	out := map[lb.Probe]struct{}{}
+	type groupCheck struct {
+		group lb.GroupID
+		check lb.Check
+	}
 	done := make(map[groupCheck]bool)
 	for _, pool := range t.Pools {
 		g := t.Groups[pool.Group]

@@ -10,9 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy/wire"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/hotrestart"
+	"fairlead.dev/fairlead/internal/proxy/hotrestart/wire"
+	"fairlead.dev/fairlead/internal/proxy/recovery"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -66,8 +72,8 @@ type Options struct {
 	// Version of this build, for people.
 	Version string
 
-	Hub    Hub
-	Source Source
+	Hub    watch.Hub
+	Source watch.Source
 	// NewBuilder makes an empty Builder for Pool and Dataplane.
 	NewBuilder func() Builder
 	Dataplane  dataplane.Dataplane
@@ -93,21 +99,35 @@ type Options struct {
 
 	Logger  *slog.Logger
 	Metrics *Metrics
+
+	env Environment
+}
+
+// Environment holds a proxy's sources of nondeterminism, other than the clock.
+type Environment struct {
+	// InstanceID identifies this process. It must differ on every start.
+	InstanceID string
+	Disk       checkpoint.FS
+	// Jitter randomizes delays, like backoff.Jitter.
+	Jitter func(d time.Duration, low, high float64) time.Duration
+	// Go starts the write of one ProxyReport.
+	Go func(func())
 }
 
 // Proxy is one proxy process.
 type Proxy struct {
-	o     Options
-	boot  string
-	inbox *Inbox
-	own   *Own
-	box   *mailbox
-	ready atomic.Bool
+	o        Options
+	boot     string
+	inbox    *watch.Inbox
+	own      *watch.Self
+	verifier *recovery.Verifier
+	process  *hotrestart.Process
+	ready    atomic.Bool
 	// leave are those who come while this process ends.
-	leave *successors
+	leave *hotrestart.Listener
 	// before is the process that this one took over from; goodbye, that this proxy leaves; heir, the next process;
 	// cut, that it leaves.
-	before  *predecessor
+	before  *hotrestart.OldProcess
 	heir    *wire.Conn
 	goodbye *goodbye
 	cut     atomic.Bool
@@ -115,11 +135,43 @@ type Proxy struct {
 
 // New returns a Proxy under a fresh boot.
 func New(o Options) *Proxy {
-	in := newInbox(o.Metrics.event)
-	own := newOwn(in)
-	in.settled = own.wake
-	in.eraBegins = own.reset
-	return &Proxy{o: o, boot: newBoot(), inbox: in, own: own, box: newMailbox()}
+	return newProxy(o, Environment{InstanceID: newBoot(), Disk: checkpoint.OS{}, Jitter: backoff.Jitter, Go: func(f func()) { go f() }})
+}
+
+func newProxy(o Options, env Environment) *Proxy {
+	o.env = env
+	in := watch.NewInbox(o.Metrics.event)
+	own := watch.NewSelf(in)
+	return &Proxy{
+		o: o, boot: env.InstanceID, inbox: in, own: own,
+		verifier: &recovery.Verifier{Name: o.Name, Hub: o.Hub, Inbox: in, Self: own, Logger: o.Logger, Jitter: env.Jitter},
+		process:  &hotrestart.Process{Name: o.Name, Pool: o.Pool, InstanceID: env.InstanceID, StateDir: o.StateDir, Dataplane: o.Dataplane, Logger: o.Logger},
+	}
+}
+
+// load reads the state directory and returns the loop with its reporter. After a hot restart,
+// unhealthy lists the probes that were failing in the old process.
+func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
+	o := p.o
+	var writer *checkpoint.Writer
+	if o.StateDir != "" {
+		writer = checkpoint.NewWriter(o.env.Disk, o.StateDir, checkpoint.Header{Proxy: o.Name, Pool: o.Pool, Boot: p.boot})
+	}
+	saved := p.readLastGood()
+	if saved != nil {
+		p.inbox.RestoreIdentity(saved.Identity(), role == hotStarted)
+		writer.Resume(saved)
+	}
+	r := report.New(report.Options{
+		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Version: o.Version, Dataplane: o.Dataplane.Name(), Addresses: o.Addresses,
+		Hub: o.Hub, Explain: o.Explain, Names: o.Names, Logger: o.Logger, Metrics: o.Metrics.reporter, Jitter: o.env.Jitter, Go: o.env.Go,
+	}, p.boot, p.inbox, p.own, writer)
+	l := p.newLoop(r, saved, role)
+	if role == coldStarted {
+		unhealthy = p.readFindings()
+	}
+	l.before, l.beforeUntil = lb.HealthWithUnhealthy(unhealthy), time.Now().Add(beliefFor)
+	return l
 }
 
 func newBoot() string {
@@ -139,7 +191,7 @@ func (p *Proxy) readFindings() []lb.Probe {
 	if p.o.StateDir == "" {
 		return nil
 	}
-	found, err := readFindings(p.o.StateDir, p.o.Name)
+	found, err := checkpoint.ReadHealth(p.o.env.Disk, p.o.StateDir, p.o.Name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		p.o.Logger.Warn("what checks found before can't be used", "err", err)
 	}
@@ -147,11 +199,11 @@ func (p *Proxy) readFindings() []lb.Probe {
 }
 
 // readLastGood returns nil where there is no file of this proxy and pool.
-func (p *Proxy) readLastGood() *LastGood {
+func (p *Proxy) readLastGood() *checkpoint.Checkpoint {
 	if p.o.StateDir == "" {
 		return nil
 	}
-	g, err := ReadLastGood(p.o.StateDir, p.o.Name)
+	g, err := checkpoint.Read(p.o.env.Disk, p.o.StateDir, p.o.Name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil

@@ -13,6 +13,10 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -48,9 +52,9 @@ func TestADisabledGroupsMembersAreReportedGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		tg := targetGroup("shop", node(1, ""), node(2, ""))
-		w.list(l, a, class(), tg)
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		tg := proxytest.TargetGroup("shop", node(1, ""), node(2, ""))
+		w.list(l, a, proxytest.Class(), tg)
 		w.checker.find(lb.Healthy)
 		settle(time.Second)
 		w.reports("shop")
@@ -65,9 +69,9 @@ func TestDrainingMembersAreReportedUntilTheyAreNoTargetsAnyMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		tg := targetGroup("shop", node(1, ""), node(2, ""))
-		w.list(l, a, class(), tg)
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		tg := proxytest.TargetGroup("shop", node(1, ""), node(2, ""))
+		w.list(l, a, proxytest.Class(), tg)
 		settle(time.Second)
 		w.checker.find(lb.Healthy)
 		settle(time.Second)
@@ -100,7 +104,7 @@ func TestDrainingMembersAreReportedUntilTheyAreNoTargetsAnyMore(t *testing.T) {
 		w.set(tg)
 		settle(100 * time.Millisecond)
 		w.reports("shop")
-		if st := w.status(); !newer(st.Reports, said) {
+		if st := w.status(); !watch.Newer(st.Reports, said) {
 			t.Errorf("reports %s after the proof was taken back, %s before", st.Reports, said)
 		}
 		settle(15 * time.Second)
@@ -114,7 +118,7 @@ func TestATargetThatNothingUsesIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class(), targetGroup("shop", node(1, v1alpha1.TargetDraining)))
+		w.list(proxytest.Class(), proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
 		settle(time.Second)
 		w.reports("shop", "n1 Gone 0")
 	})
@@ -124,10 +128,10 @@ func TestReleasingAddressIsGoneWhenItsLastConnectionEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		other := a.DeepCopy()
 		other.Name, other.Spec.Address, other.Spec.ProxyPool, other.Spec.Phase = "192.0.2.9", "192.0.2.9", "core", v1alpha1.AddressReleasing
-		w.list(l, a, class(), other)
+		w.list(l, a, proxytest.Class(), other)
 		settle(time.Second)
 		id := lb.FrontendID{Tenant: "shop", LoadBalancer: "web", Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}
 		w.dp.observe(dataplane.Observation{Closing: map[lb.FrontendID]int64{id: 2}})
@@ -149,8 +153,8 @@ func TestHealthIsReportedOnceItIsWorthAWord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class(), targetGroup("shop", node(1, "")))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node(1, "")))
 		settle(time.Second)
 		w.reports("shop")
 		settle(2 * time.Second)
@@ -171,16 +175,16 @@ func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
 		dir := t.TempDir()
 		w := newWorld(t, dir)
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(3 * time.Second)
 		w.journal.take()
 		w.hub.mu.Lock()
 		w.hub.onReport = func() {
-			g, err := ReadLastGood(dir, "edge-1")
+			g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1")
 			if err != nil {
 				t.Errorf("file when the report is written: %v", err)
-			} else if len(g.Objects[LoadBalancers]) != 0 {
+			} else if len(g.Objects[watch.LoadBalancers]) != 0 {
 				t.Error("the file would bring back what is reported gone")
 			}
 		}
@@ -203,8 +207,8 @@ func TestOneNamespaceThatTakesNoReportHoldsUpNobody(t *testing.T) {
 		w.hub.mu.Lock()
 		w.hub.forbid["bad"], w.hub.ending["ending"] = true, true
 		w.hub.mu.Unlock()
-		bad, ending, good := targetGroup("bad", node(1, v1alpha1.TargetDraining)), targetGroup("ending", node(1, v1alpha1.TargetDraining)), targetGroup("good", node(1, v1alpha1.TargetDraining))
-		w.list(class(), bad, ending, good)
+		bad, ending, good := proxytest.TargetGroup("bad", node(1, v1alpha1.TargetDraining)), proxytest.TargetGroup("ending", node(1, v1alpha1.TargetDraining)), proxytest.TargetGroup("good", node(1, v1alpha1.TargetDraining))
+		w.list(proxytest.Class(), bad, ending, good)
 		settle(time.Second)
 		w.reports("good", "n1 Gone 0")
 		if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] == "" {
@@ -221,35 +225,16 @@ func TestOneNamespaceThatTakesNoReportHoldsUpNobody(t *testing.T) {
 	})
 }
 
-func TestAReportWhoseAnswerWasLostIsNamed(t *testing.T) {
-	s := newReports(Options{Name: "edge-1"}, "this")
-	of := func(boot, version string) *v1alpha1.ProxyReport {
-		return &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "edge-1", ResourceVersion: version}, Boot: boot}
-	}
-	s.stands(of("another", "7"))
-	if s.version != "" || s.unsaid {
-		t.Errorf("another boot's report counts: version %q", s.version)
-	}
-	s.stands(of("this", "8"))
-	if s.version != "8" || !s.unsaid {
-		t.Errorf("version %q, unsaid %v", s.version, s.unsaid)
-	}
-	s.believe("prod", heardOf(of("this", "9")))
-	if s.version != "9" {
-		t.Errorf("version %q after the watch told of it", s.version)
-	}
-}
-
 func TestANewBootDeletesReportsOfOlderOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := unstarted(t)
 		for _, ns := range []string{"old", "both"} {
-			w.hub.reports[Key{ns, "edge-1"}] = &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "edge-1", ResourceVersion: "7"}, Boot: "older"}
+			w.hub.reports[watch.Key{Namespace: ns, Name: "edge-1"}] = &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "edge-1", ResourceVersion: "7"}, Boot: "older"}
 		}
 		w.hub.proxies["edge-1"] = &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", ResourceVersion: "6"}, Spec: v1alpha1.ProxySpec{Pool: "core"}, Status: v1alpha1.ProxyStatus{Boot: "older", Seq: 41}}
 		w.start("")
 		defer w.stop()
-		w.list(class(), targetGroup("both", node(1, v1alpha1.TargetDraining)))
+		w.list(proxytest.Class(), proxytest.TargetGroup("both", node(1, v1alpha1.TargetDraining)))
 		settle(time.Second)
 		if r := w.report("old"); r != nil {
 			t.Errorf("report of an older boot is still there: %+v", r)
@@ -266,44 +251,24 @@ func TestANewBootDeletesReportsOfOlderOnes(t *testing.T) {
 	})
 }
 
-func TestManyFailuresOfOneTargetAreOneLine(t *testing.T) {
-	x := newExceptions(func(lb.Probe) string { return "connection refused" }, nil)
-	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"g": {ID: "g", Members: []lb.Member{
-		{UID: "u1", Name: "n1", TargetGroup: "nodes-0", GroupUID: "g1", Address: netip.MustParseAddr("10.0.0.1")},
-		{UID: "u2", Name: "n2", TargetGroup: "nodes-0", GroupUID: "g1", Address: netip.MustParseAddr("10.0.0.2")},
-	}}}}
-	health := lb.Health{}
-	for i := range 1000 {
-		check := lb.Check{Kind: lb.CheckTCP, Port: uint16(1000 + i)}
-		id := lb.PoolID(fmt.Sprint(i))
-		snapshot.Pools[id] = &lb.Pool{ID: id, Group: "g", Port: check.Port, Check: check}
-		health[check] = lb.Verdicts{netip.MustParseAddr("10.0.0.1"): lb.Unhealthy, netip.MustParseAddr("10.0.0.2"): lb.Healthy}
-	}
-	got, _ := x.of(&served{Program: &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": snapshot}, Health: health}}, time.Now(), true)
-	c := got["shop"]
-	if len(c.Members) != 1 || c.Truncated || c.Members[0].Message != "connection refused; and 999 more checks" {
-		t.Errorf("members %+v, truncated %v", c.Members, c.Truncated)
-	}
-}
-
 // A LoadBalancer's own checks say nothing of its targets as such, so they hide none that their TargetGroup's own check finds ill.
 func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		l.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: "/healthz"}
 		l.Spec.Ports, a.Spec.Holders[0].Ports = nil, nil
 		for i := range int32(300) {
 			l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: 1000 + i, TargetPort: 1000 + i})
 			a.Spec.Holders[0].Ports = append(a.Spec.Holders[0].Ports, fmt.Sprint("TCP/", 1000+i))
 		}
-		other, otherAt := loadBalancer("shop", "api", "192.0.2.2")
-		tg := targetGroup("shop", node(1, ""))
+		other, otherAt := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
+		tg := proxytest.TargetGroup("shop", node(1, ""))
 		tg.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 10250}
 		checks := func(want ...string) {
 			t.Helper()
-			settle(quiet + 5*time.Second) // They count as unchecked by then.
+			settle(report.UncheckedGracePeriod + 5*time.Second) // They count as unchecked by then.
 			var got []string
 			if r := w.report("shop"); r != nil {
 				for _, m := range r.Members {
@@ -314,7 +279,7 @@ func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 				t.Errorf("%q are told, wanted %q", got, want)
 			}
 		}
-		w.list(class(), tg, l, a, other, otherAt)
+		w.list(proxytest.Class(), tg, l, a, other, otherAt)
 		checks("HTTP:1000/healthz: and 299 more checks", "TCP:10250: ")
 		tg = tg.DeepCopy()
 		tg.Generation, tg.Spec.HealthCheck.Port = 2, 10251
@@ -327,25 +292,13 @@ func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 	})
 }
 
-func TestMoreThanFitsIsTruncatedButKeepsWhatIsWaitedFor(t *testing.T) {
-	c := &content{}
-	for i := range 600 {
-		c.Members = append(c.Members, v1alpha1.ReportedMember{Target: fmt.Sprint("n", i), State: v1alpha1.ReportedUnhealthy})
-	}
-	c.Members = append(c.Members, v1alpha1.ReportedMember{Target: "last", State: v1alpha1.ReportedGone})
-	c.finish()
-	if !c.Truncated || len(c.Members) != maxEntries || c.Members[0].Target != "last" {
-		t.Errorf("truncated %v, %d members, first %+v", c.Truncated, len(c.Members), c.Members[0])
-	}
-}
-
 func TestANamespaceIsHeldNoLongerThanItHasSomethingToSay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.hub.forbid["shop"] = true
-		tg := targetGroup("shop", node(1, v1alpha1.TargetDraining))
-		w.list(class(), tg)
+		tg := proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining))
+		w.list(proxytest.Class(), tg)
 		settle(2 * time.Second)
 		if held := w.status().Held; !slices.Equal(held, []string{"shop"}) {
 			t.Fatalf("held %v, wanted shop", held)
@@ -363,11 +316,11 @@ func TestAMappedAddressIsNotGoneWhileItsConnectionsAreOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		tg := targetGroup("shop", node(1, v1alpha1.TargetDraining))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		tg := proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining))
 		tg.Spec.Targets[0].Addresses = []string{"2001:db8::1", "::ffff:10.0.0.1"}
 		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{"shop": {memberKey(1): 4}}})
-		w.list(l, a, class(), tg)
+		w.list(l, a, proxytest.Class(), tg)
 		settle(time.Second)
 		w.reports("shop", "n1 Draining 4")
 		if m := w.report("shop").Members; len(m) != 1 || m[0].Address != "10.0.0.1" {

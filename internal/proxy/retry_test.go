@@ -9,6 +9,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
 // A port that is refused for good costs less and less; a change of its LoadBalancer is tried at once.
@@ -17,8 +18,8 @@ func TestAPortThatIsRefusedForGoodIsTriedMoreAndMoreSeldom(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.dp.refuse[lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}] = "PortNotPermitted"
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(2 * time.Minute)
 		applies := func() int { _, n := w.dp.served(); return n }
 		before := applies()
@@ -48,8 +49,8 @@ func TestOthersChangesDoNotPutOffARefusedPort(t *testing.T) {
 		defer w.stop()
 		socket := lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}
 		w.dp.refuse[socket] = "PortInUse"
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(20 * time.Second)
 		for i := range 100 {
 			if i == 10 {
@@ -57,7 +58,7 @@ func TestOthersChangesDoNotPutOffARefusedPort(t *testing.T) {
 				delete(w.dp.refuse, socket)
 				w.dp.mu.Unlock()
 			}
-			l, a := loadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
+			l, a := proxytest.LoadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
 			w.set(l)
 			w.set(a)
 			settle(500 * time.Millisecond)
@@ -73,8 +74,8 @@ func TestAFailingApplyIsNotTriedAtEachEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class(), targetGroup("shop", node(1, "")))
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node(1, "")))
 		settle(time.Second)
 		applies := func() int { _, n := w.dp.served(); return n }
 		w.dp.fail(1)

@@ -11,6 +11,8 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/report"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -19,10 +21,10 @@ func TestThroughIsWrittenAtOnceThenLessAndLessOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(2 * time.Second)
 		one := func(i int) {
-			l, a := loadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", i))
+			l, a := proxytest.LoadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", i))
 			w.set(l)
 			w.set(a)
 		}
@@ -44,7 +46,7 @@ func TestThroughIsWrittenAtOnceThenLessAndLessOften(t *testing.T) {
 		if n := w.statuses() - before; n < 5 || n > 7 {
 			t.Errorf("%d writes of status in two seconds of changes", n)
 		}
-		settle(statusMost)
+		settle(report.MaxStatusInterval)
 		if got := w.status().AppliedResourceVersions[ack.Addresses]; got != fmt.Sprint(w.version) {
 			t.Errorf("through %s at last, wanted %d", got, w.version)
 		}
@@ -59,8 +61,8 @@ func TestAtRestOnlyTheLeaseIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, t.TempDir())
 		defer w.stop()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(10 * time.Second)
 		w.hub.mu.Lock()
 		before := w.hub.version
@@ -78,7 +80,7 @@ func TestTwoProcessesOfOneNameSayItAndDoNotFight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(time.Second)
 		// The other one writes each time that it sees our boot, as a sane process would not.
 		writes := w.statuses()
@@ -97,11 +99,11 @@ func TestTwoProcessesOfOneNameSayItAndDoNotFight(t *testing.T) {
 		}
 		settle(time.Minute)
 		st := w.status()
-		if st.Boot != w.proxy.Boot() || st.Conditions[0].Reason != ReasonDuplicateName {
-			t.Errorf("status %+v, wanted our boot and %s", st, ReasonDuplicateName)
+		if st.Boot != w.proxy.Boot() || st.Conditions[0].Reason != report.ReasonDuplicateName {
+			t.Errorf("status %+v, wanted our boot and %s", st, report.ReasonDuplicateName)
 		}
 		settle(5 * time.Minute)
-		if st := w.status(); st.Conditions[0].Reason != ReasonServing {
+		if st := w.status(); st.Conditions[0].Reason != report.ReasonServing {
 			t.Errorf("condition %+v long after the other was seen", st.Conditions[0])
 		}
 	})
@@ -112,8 +114,8 @@ func TestADeletedProxyRegistersAgain(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.opened()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, class())
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
 		settle(time.Second)
 		w.hub.mu.Lock()
 		delete(w.hub.proxies, "edge-1")
@@ -131,10 +133,10 @@ func TestHubAwayAndBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
-		w.list(class())
+		w.list(proxytest.Class())
 		settle(time.Second)
 		w.hub.leave()
-		l, a := loadBalancer("shop", "web", "192.0.2.1")
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.set(l)
 		w.set(a)
 		settle(time.Minute)
@@ -164,7 +166,7 @@ func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 		ready := func() metav1.Condition {
 			return *meta.FindStatusCondition(w.status().Conditions, v1alpha1.ConditionReady)
 		}
-		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != ReasonFileFailed || !strings.Contains(c.Message, "not a directory") || len(st.AppliedResourceVersions) != 0 {
+		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "not a directory") || len(st.AppliedResourceVersions) != 0 {
 			t.Errorf("condition %+v, through %+v", c, st.AppliedResourceVersions)
 		}
 		before := w.statuses()
@@ -176,7 +178,7 @@ func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 			t.Fatal(err)
 		}
 		settle(5 * time.Second)
-		if st, c := w.status(), ready(); c.Reason != ReasonServing || len(st.AppliedResourceVersions) == 0 {
+		if st, c := w.status(), ready(); c.Reason != report.ReasonServing || len(st.AppliedResourceVersions) == 0 {
 			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
 		}
 	})
@@ -219,8 +221,8 @@ func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 		w.restart(dir)
 		defer func() { w.stop() }()
 		w.opened()
-		settle(patience / 2)
-		if c := w.ready(); c.Reason != ReasonFileFailed || !strings.Contains(c.Message, "has applied nothing yet") {
+		settle(initialSyncTimeout / 2)
+		if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "has applied nothing yet") {
 			t.Errorf("condition %+v", c)
 		}
 		w.list(f.all()...)
@@ -228,7 +230,7 @@ func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 		w.serves(ours...)
 		back()
 		settle(5 * time.Second)
-		if st, c := w.status(), w.ready(); c.Reason != ReasonServing || len(st.AppliedResourceVersions) == 0 {
+		if st, c := w.status(), w.ready(); c.Reason != report.ReasonServing || len(st.AppliedResourceVersions) == 0 {
 			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
 		}
 	})

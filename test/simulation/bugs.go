@@ -9,8 +9,6 @@ const (
 
 	// SpeaksBeforeApply: a proxy says that it is through what it has yet to apply.
 	SpeaksBeforeApply Bug = "a proxy says that it is through what it has yet to apply"
-	// StatusFirst: a proxy writes its status before its reports.
-	StatusFirst Bug = "a proxy writes its status before its reports"
 	// OpenConnectionsForgotten: a proxy calls an address gone while connections are open.
 	OpenConnectionsForgotten Bug = "a proxy calls an address gone while connections are open"
 	// FileNotSynced: a proxy tells of a removal before its file is on disk.
@@ -28,8 +26,8 @@ const (
 
 	// ReopenedUnconfirmed: a watch that goes on where it ended is believed without a question.
 	ReopenedUnconfirmed Bug = "a watch that was opened again is believed without a question"
-	// MemoryNotFiled: the file doesn't say by what the hub is known.
-	MemoryNotFiled Bug = "the file doesn't say by what the hub is known"
+	// CheckpointUnreadable: a new process cannot read the checkpoint.
+	CheckpointUnreadable Bug = "a new process cannot read the checkpoint"
 	// FrozenNotHeld: a proxy doesn't say in which namespaces it serves something else than the hub says.
 	FrozenNotHeld Bug = "a proxy doesn't name the namespaces that are frozen"
 	// ChangeNotSaid: a proxy doesn't say that the hub has changed.
@@ -40,8 +38,6 @@ const (
 	ServesNotSaid Bug = "a frozen proxy doesn't say what it serves against the ledger"
 	// MissingNotSaid: a frozen proxy doesn't say what it serves in namespaces that the hub lacks.
 	MissingNotSaid Bug = "a frozen proxy doesn't say what it serves in namespaces that the hub lacks"
-	// ThawedAtOnce: a proxy whose hub has changed follows the new one as soon as it has listed it.
-	ThawedAtOnce Bug = "a proxy follows a hub that changed as soon as it has listed it"
 	// NothingAdopted: a manager adopts nothing of what frozen proxies serve.
 	NothingAdopted Bug = "a manager adopts nothing of what frozen proxies serve"
 	// FrozenGranted: a manager grants and frees though proxies say that the hub has changed.

@@ -8,10 +8,8 @@
 //
 // What decides is the product's own code: a manager here is the real ledger, fleet and
 // reconcilers of LoadBalancers, Addresses, TargetGroups, Machines, adoption, epochs and questions, and the guard of its writes, over a cache that lags; a proxy
-// is the real proxy.View and build over a pretended data plane. Only what is
-// around them is played: the API server, the order in which
-// things happen, the managers' election as client-go's, the agents, and the proxy's reads and writes (file, hub confirmed,
-// reports, status, Lease), one step at a time.
+// is the real loop, verifier, reporter, checkpoint and Lease, advanced by a proxy.Stepper. The API server, the
+// order of events, leader election, the agents, and each proxy's data plane, health checks and disk are simulated.
 //
 // The judge holds, at each step:
 //

@@ -80,15 +80,14 @@ func (w *World) chaos() {
 		for p := range h.refuse {
 			if w.n(4) == 0 {
 				delete(h.refuse, p)
-				h.dirty = true
 				w.trace("%s: port %d is free", h.name, p)
 			}
 		}
 	case 13:
 		w.agents[w.n(len(w.agents))].renumber()
 	case 14:
-		if h.up && h.fromHub && (h.told != nil || h.posted != nil) && w.n(2) == 0 {
-			h.handOver()
+		if h.up && h.proxy.Applied().FromHub && w.n(2) == 0 {
+			h.startAfter(h.proxy)
 			h.lag()
 			w.trace("%s is handed over to %s", h.name, h.boot)
 		}
@@ -100,7 +99,7 @@ func (w *World) chaos() {
 	case 16:
 		w.sweep()
 	case 18:
-		if h.up && h.fromHub && w.n(3) == 0 {
+		if h.up && h.proxy.Applied().FromHub && w.n(3) == 0 {
 			h.die(true)
 			h.start()
 			h.lag()

@@ -64,17 +64,17 @@ func (c hubCopy) unwritten(h *host) bool {
 	if !h.made || px == nil {
 		return false
 	}
-	heard, seq := int64(0), h.top
+	heard, seq := int64(0), int64(0)
 	if h.up {
-		if h.object != nil {
-			seq = h.object.Status.Seq // Later ones had no answer.
+		if h.lastStatus != nil {
+			seq = h.lastStatus.Status.Seq // Later ones had no answer.
 		}
 		for _, k := range h.link.kinds {
 			heard = max(heard, h.link.at[k])
 		}
-	} else if good := h.disk.good; good != nil {
-		seq = good.Memory.Seq
-		for _, v := range good.Through {
+	} else if good := h.disk.checkpoint(); good != nil {
+		seq = good.Hub.Seq
+		for _, v := range good.Versions {
 			if n, err := strconv.ParseInt(v, 10, 64); err == nil {
 				heard = max(heard, n)
 			}
@@ -153,7 +153,7 @@ func (w *World) become(next *server) {
 		if h.up && w.remembered(h) {
 			h.spoke, w.change.known[h.boot] = w.incarnation, true
 		}
-		w.change.mixed[h.boot] = h.up && (h.object == nil || h.spoke < w.incarnation-1)
+		w.change.mixed[h.boot] = h.up && (h.lastStatus == nil || h.spoke < w.incarnation-1)
 	}
 	if careful {
 		w.restoring = true

@@ -11,6 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/recovery"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -123,8 +124,8 @@ func (w *World) counts(h *host) bool {
 // follows says that a host serves by the present hub's ledger. In namespaces that are still frozen it may serve something else, but must
 // say so.
 func (w *World) follows(h *host) bool {
-	f := h.wanted.Frozen
-	return h.aligned == w.incarnation || h.asked == w.incarnation && f != nil && f.Ledger && h.link.knows(w.incarnation)
+	f := h.proxy.Applied().Frozen
+	return h.aligned == w.incarnation || h.asked == w.incarnation && f != nil && f.Phase == recovery.ResyncingNamespaces && h.link.knows(w.incarnation)
 }
 
 // judgeHolders finds a port that two hold.

@@ -7,6 +7,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -22,6 +24,9 @@ func (w *World) unfinished() string {
 			px, _ := w.server.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
 			if px == nil || px.Status.Boot != h.boot || px.Status.Phase != v1alpha1.ProxyServing {
 				return h.name + " doesn't say that it serves"
+			}
+			if c := meta.FindStatusCondition(px.Status.Conditions, v1alpha1.ConditionReady); c.Reason == report.ReasonDuplicateName {
+				return h.name + " still reports a duplicate name"
 			}
 			if h.aligned != w.incarnation || hubChanged(px) {
 				return h.name + " is still frozen"

@@ -8,13 +8,15 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/report"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // unfiled says that nobody but the kernel knows of a frontend: the process that had it served ended before its file named it.
-func (h *host) unfiled(f lb.FrontendID) bool { return !h.disk.frontends[f] && (!h.up || !h.fromHub) }
+func (h *host) unfiled(f lb.FrontendID) bool {
+	return (!h.up || !h.proxy.Applied().FromHub) && !h.disk.serves(f)
+}
 
 // keep notes what a host serves that is wanted, granted and proven: no change of the hub may take it away.
 func (w *World) keep(h *host) {
@@ -72,9 +74,9 @@ func (w *World) judgeKept(h *host) {
 }
 
 // obeys forgets what the last word of the hub before this one has ended, of which the host has heard before it asked who the hub is.
-func (h *host) obeys(before, next proxy.Wanted) {
+func (h *host) obeys(before, next *report.State) {
 	known := h.asked
-	if before.Era != next.Era {
+	if before.Generation != next.Generation {
 		known = h.before
 	}
 	if known == h.w.incarnation {

@@ -58,6 +58,8 @@ func (w *World) judgeThrough(h *host, t v1alpha1.ResourceVersions) {
 			w.broken("%s says that it is through %q of %s", h.name, text, k)
 		case v > h.link.at[k] || v > w.server.version || h.link.hub[k] != w.incarnation && !w.change.known[h.boot]:
 			w.broken("%s says that it is through %s of %s, which this hub hasn't told it: it has heard up to %d", h.name, text, k, h.link.at[k])
+		case v > h.applied[k]:
+			w.broken("%s acknowledges version %s of %s, but has only applied %d", h.name, text, k, h.applied[k])
 		}
 	}
 }
@@ -76,5 +78,5 @@ func (w *World) judgeWriter(m *manager) {
 // remembered says that the hub, as it is now, has what a proxy's present process said last.
 func (w *World) remembered(h *host) bool {
 	px, _ := w.server.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
-	return px != nil && h.object != nil && px.UID == h.object.UID && px.Status.Boot == h.boot && px.Status.Seq >= h.object.Status.Seq
+	return px != nil && h.lastStatus != nil && px.UID == h.lastStatus.UID && px.Status.Boot == h.boot && px.Status.Seq >= h.lastStatus.Status.Seq
 }

@@ -65,7 +65,7 @@ func (w *World) persons() {
 func (w *World) frozen() bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		px := w.proxyOf(h)
-		return h.up && !h.fenced && (px == nil || px.Spec.Fenced == nil) && h.view.Inbox.Frozen() != nil
+		return h.up && !h.fenced && (px == nil || px.Spec.Fenced == nil) && h.proxy.Inbox.Frozen() != nil
 	})
 }
 

@@ -1,28 +1,28 @@
 package simulation
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
+	"maps"
 	"net/netip"
+	"strconv"
 	"time"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/recovery"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
-	coordinationv1 "k8s.io/api/coordination/v1"
+	"github.com/prometheus/client_golang/prometheus"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
-
-// file is the last-good file: what a new process serves while the hub is away.
-type file struct {
-	// good is what it holds; nil: there is none.
-	good   *proxy.LastGood
-	served map[types.NamespacedName]generation
-	// frontends that it names.
-	frontends map[lb.FrontendID]bool
-	// unhealthy is what checks found so last.
-	unhealthy []lb.Probe
-}
 
 // host is a machine with a proxy on it.
 type host struct {
@@ -33,7 +33,7 @@ type host struct {
 	// on: the machine runs; up: the process does; fenced: a person said that it never will again.
 	on, up, made, fenced bool
 	plane                *plane
-	disk, synced         file
+	disk                 *disk
 	// doubled: another process had its name.
 	doubled bool
 	// refuse are ports that the host has in use.
@@ -51,101 +51,92 @@ type host struct {
 
 // process is the memory of one.
 type process struct {
-	link *link
-	view *proxy.View
-	boot string
-	// linked is the era of the watches, era that of what is written, spoken that in which the Proxy was.
-	linked, era, spoken int
+	link  *link
+	proxy *proxy.Stepper
+	boot  string
 	// asked is the change of the hub of which it has asked, or after which it began: before, what it shows is of the hub before.
 	// before is the one that asked was until then.
 	asked, before int
 	// spoke is the change of the hub after which it has said who it is, or which has not lost that.
-	spoke   int
-	started time.Time
+	spoke int
 	// since is the server's version when it started.
 	since int64
 
-	// The loop.
-	fromHub, fromFile bool
-	wanted            proxy.Wanted
-	// generations are those that wanted was built from.
-	generations map[types.NamespacedName]generation
-	// found is what its checks found; runs is what it applied last.
-	found     map[lb.Probe]lb.Verdict
-	runs      *lb.Program
-	unapplied *proxy.Wanted
-	dirty     bool // the plane has something new to say
-	begun     bool
-	// own is the Proxy as its watch has it.
-	own *v1alpha1.Proxy
+	busy [components]bool
+	// built holds the generations in the last Program that was built.
+	built map[types.NamespacedName]generation
+	// applied holds the watch positions at the end of the last reconcile.
+	applied [kinds]int64
+	// deferred is a Program whose Apply returned early (SpeaksBeforeApply).
+	deferred *lb.Program
+	// lastStatus is the response to the last successful status update.
+	lastStatus *v1alpha1.Proxy
+	// probes lists the requested health checks, and found holds their results.
+	probes []lb.Probe
+	found  map[lb.Probe]lb.Verdict
 
-	// The reporter. posted is newer than what is being told; nil: nothing is.
-	posted, told       *stated
-	postedAt           time.Time
-	claimAt            time.Time // another process of its name has written: this one does so from then on
-	claimPause         time.Duration
-	now                stage
-	removal, firstFile bool
-	changed            bool // inputs changed since the last status
-	registered         bool
-	object             *v1alpha1.Proxy
-	top                int64 // the highest seq
-	// known are its reports, as last read or written.
-	known     map[string]*v1alpha1.ProxyReport
-	writtenAt map[string]time.Time
-	// absent are namespaces that take nothing any more, and held those whose report can't be written, until when that is left so.
-	// untaken are the reports that the former didn't take.
-	absent, held map[string]time.Time
-	untaken      map[string]*v1alpha1.ProxyReport
-	reread       bool
-	version      int64 // of its newest report
-	published    string
-	seq          int64 // of the status that published belongs to
-	lease        *coordinationv1.Lease
-	renewAt      time.Time
-	// renewed is when the Lease was; answered is the manager's question that it followed last.
-	renewed  time.Time
-	answered string
+	planeChanged, healthChanged chan struct{}
 }
 
+// component is a part of the proxy that has its own goroutine in production.
+type component int
+
+const (
+	loopComponent component = iota
+	verifierComponent
+	reporterComponent
+	leaseComponent
+	components
+)
+
 func newHost(w *World, i int) *host {
-	return &host{w: w, name: fmt.Sprintf("edge-%d", i), kernel: w.n(2) == 0, plane: emptyPlane(), refuse: map[uint16]bool{}, keeps: map[conn]bool{}, blind: map[netip.Addr]bool{}}
+	h := &host{w: w, name: fmt.Sprintf("edge-%d", i), kernel: w.n(2) == 0, plane: emptyPlane(), refuse: map[uint16]bool{}, keeps: map[conn]bool{}, blind: map[netip.Addr]bool{}}
+	h.disk = newDisk(h)
+	return h
 }
 
 // start begins a process; it serves nothing by itself but what the plane goes on with.
-func (h *host) start() {
+func (h *host) start() { h.startAfter(nil) }
+
+// startAfter starts a process that takes over from old in a hot restart, unless old is nil.
+func (h *host) startAfter(old *proxy.Stepper) {
 	h.on, h.up, h.made = true, true, true
 	boot := h.boot
 	if !h.w.has(SameBoot) || boot == "" {
 		boot = fmt.Sprintf("%s-%d", h.name, h.w.n(1<<30))
 	}
-	good := h.disk.good
-	if h.w.has(ThawedAtOnce) {
-		good = nil
+	h.process = process{
+		boot: boot, since: h.w.server.version, asked: h.w.incarnation, before: h.w.incarnation, spoke: -1,
+		link:  newLink(h.w, h, append(watchedKinds(), proxies, reports)...),
+		found: map[lb.Probe]lb.Verdict{}, planeChanged: make(chan struct{}, 1), healthChanged: make(chan struct{}, 1),
 	}
-	h.remembers = good != nil
+	var disk checkpoint.FS = h.disk
+	if h.w.has(CheckpointUnreadable) {
+		disk = unreadableDisk{disk}
+	}
+	var err error
+	h.proxy, err = proxy.NewStepper(context.Background(), proxy.Options{
+		Name: h.name, Pool: proxyPool, StateDir: stateDir, Hub: hubClient{h}, Dataplane: hostDataplane{h}, Checker: hostChecker{h},
+		NewBuilder: func() proxy.Builder {
+			return recordingBuilder{translate.New(translate.Options{ProxyPool: proxyPool}), h, map[types.NamespacedName]generation{}}
+		},
+		Logger: slog.New(slog.DiscardHandler), Metrics: proxy.NewMetrics(prometheus.NewRegistry()),
+	}, proxy.Environment{
+		InstanceID: boot, Disk: disk, Go: func(f func()) { f() },
+		Jitter: func(d time.Duration, low, high float64) time.Duration {
+			return time.Duration((low + (high-low)*h.w.random.Float64()) * float64(d))
+		},
+	}, old)
+	if err != nil {
+		panic(err)
+	}
+	h.remembers = h.disk.checkpoint() != nil
 	if h.w.change != nil {
 		h.untellUnfiled()
 	}
-	if h.w.has(MemoryNotFiled) && good != nil {
-		forgets := *good
-		forgets.FileHeader, forgets.Memory = proxy.FileHeader{}, proxy.Memory{}
-		good = &forgets
-	}
-	h.process = process{
-		boot: boot, started: time.Now(), since: h.w.server.version, asked: h.w.incarnation, before: h.w.incarnation, generations: map[types.NamespacedName]generation{}, found: map[lb.Probe]lb.Verdict{},
-		view:      proxy.NewViewAfter(proxyPool, translate.New(translate.Options{ProxyPool: proxyPool}), good),
-		firstFile: true, reread: true, published: "{}", renewAt: time.Now(), spoken: -1, spoke: -1,
-		writtenAt: map[string]time.Time{}, absent: map[string]time.Time{}, held: map[string]time.Time{},
-		untaken: map[string]*v1alpha1.ProxyReport{},
-	}
-	for _, p := range h.disk.unhealthy {
-		h.found[p] = lb.Unhealthy
-	}
-	h.link = newLink(h.w, h, loadBalancers, targetGroups, addresses, classes, tenants, proxies, reports)
-	if good != nil {
-		for k, o := range good.Objects[proxy.LoadBalancers] {
-			h.generations[types.NamespacedName{Namespace: k.Namespace, Name: k.Name}] = generation{o.GetUID(), o.GetGeneration()}
+	if h.w.has(IncompleteView) {
+		for r := range watch.NumResources {
+			h.proxy.Inbox.Replace(r, nil, strconv.FormatInt(h.since, 10))
 		}
 	}
 }
@@ -155,7 +146,7 @@ func (h *host) die(machine bool) {
 	h.up = false
 	if machine {
 		h.on = false
-		h.disk = h.synced
+		h.disk.losePower()
 	}
 	if machine || !h.kernel {
 		h.plane = emptyPlane()
@@ -176,23 +167,149 @@ func (h *host) lag() {
 	}
 }
 
-// handOver has the next process take over all that this one serves and has open.
-func (h *host) handOver() {
-	h.keepFile()
-	h.synced = h.disk
-	h.start()
-	h.fromFile = true
+// step runs one step of a component, unless the process is down or the component is already in a
+// step: other events are interleaved with its requests.
+func (h *host) step(c component, step func(context.Context) bool) bool {
+	if !h.up || h.fenced || h.busy[c] {
+		return false
+	}
+	h.busy[c] = true
+	defer func() { h.busy[c] = false }()
+	return step(context.Background())
 }
 
-const (
-	leaseEvery = 10 * time.Second
-	// askedEvery is the least time between two renewals that managers ask for.
-	askedEvery = time.Second
-	// patience until the file is served.
-	patience = 500 * time.Millisecond
-	// emptyFor is how long a report that had proof in it stays, empty.
-	emptyFor = 10 * time.Second
-	// absentFor is how long a namespace that takes nothing is left alone, heldFor how long one whose report can't be written.
-	absentFor = 30 * time.Second
-	heldFor   = 500 * time.Millisecond
-)
+// reconcile advances the loop, and records what the invariants need to know about the result.
+func (h *host) reconcile() bool {
+	return h.step(loopComponent, func(ctx context.Context) bool {
+		if h.deferred != nil {
+			h.plane.apply(h.deferred, h.refuse)
+			h.deferred = nil
+			wake.Signal(h.planeChanged)
+		}
+		before, program := h.proxy.Applied(), h.plane.program
+		ran := h.proxy.StepLoop(ctx)
+		after := h.proxy.Applied()
+		if ran && after.Program != nil {
+			h.plane.served, h.applied = h.built, h.link.at
+		}
+		switch {
+		case after.Fence != nil:
+			clear(h.keeps)
+		case after.FromHub:
+			h.afterReconcile(&before, &after, program)
+		}
+		return ran
+	})
+}
+
+func (h *host) afterReconcile(before, after *report.State, previous *lb.Program) {
+	w := h.w
+	if previous != h.plane.program {
+		w.judgeDrops(h, previous, h.plane.program)
+	}
+	if before.Frozen != nil && after.Frozen == nil {
+		w.result.Thawed++
+	}
+	listed := after.Versions != watch.Versions{} || after.Frozen != nil && after.Frozen.Phase > recovery.Listing
+	if in := h.proxy.Inbox; listed && in.Verified() && in.Frozen() == nil && h.link.knows(w.incarnation) {
+		h.aligned = w.incarnation
+	}
+	// The proxy does not report connections of frontends that the previous hub removed.
+	if w.change != nil && (h.asked != w.incarnation || before.Generation != after.Generation && !listed) {
+		for _, c := range h.plane.closing() {
+			h.plane.untold[c] = true
+		}
+	}
+	h.obeys(before, after)
+}
+
+// report advances the verifier or, if that is idle, the reporter.
+func (h *host) report() bool {
+	return h.step(verifierComponent, h.verify) || h.up && h.step(reporterComponent, h.proxy.Reporter.Step)
+}
+
+func (h *host) verify(ctx context.Context) bool {
+	before, _ := h.proxy.Inbox.Generation()
+	if !h.proxy.Verifier.Step(ctx) {
+		return false
+	}
+	after, _ := h.proxy.Inbox.Generation()
+	if after != before || h.proxy.Inbox.Verified() {
+		h.hears()
+	}
+	if after != before {
+		h.link.anew()
+		h.lastStatus = nil
+		h.w.trace("%s: the hub has changed: %v", h.name, h.proxy.Inbox.Frozen())
+	}
+	return true
+}
+
+// renew advances the Lease.
+func (h *host) renew() {
+	h.step(leaseComponent, func(ctx context.Context) bool {
+		h.proxy.Lease.Step(ctx)
+		if h.w.has(LeaseBeforeWord) {
+			if l, err := h.link.get(leases, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: h.name}); err == nil {
+				h.w.server.put(deepCopy(l))
+			}
+		}
+		return true
+	})
+}
+
+// recordingBuilder records the LoadBalancer generations that each Program is built from.
+type recordingBuilder struct {
+	proxy.Builder
+	h           *host
+	generations map[types.NamespacedName]generation
+}
+
+func (b recordingBuilder) Set(o metav1.Object) {
+	if l, ok := o.(*clusterv1.LoadBalancer); ok {
+		b.generations[keyOf(l)] = generation{l.UID, l.Generation}
+	}
+	b.Builder.Set(o)
+}
+
+func (b recordingBuilder) Delete(o metav1.Object) {
+	if l, ok := o.(*clusterv1.LoadBalancer); ok {
+		delete(b.generations, keyOf(l))
+	}
+	b.Builder.Delete(o)
+}
+
+func (b recordingBuilder) Program() *lb.Program {
+	b.h.built = maps.Clone(b.generations)
+	return b.Builder.Program()
+}
+
+// untellUnfiled notes the connections of what the file doesn't name: the process that had it served ended before it filed that, and of
+// what the hub lacks the next one can say nothing.
+func (h *host) untellUnfiled() {
+	for c := range h.plane.conns {
+		if !h.disk.serves(c.frontend) {
+			h.plane.untold[c] = true
+		}
+	}
+}
+
+// traffic opens or ends a connection.
+func (h *host) traffic() {
+	if !h.on {
+		return
+	}
+	if h.plane.traffic(h.w.n) {
+		wake.Signal(h.planeChanged)
+	}
+	if c := h.plane.opened; c != nil {
+		h.w.judgeOpened(h, *c)
+	}
+}
+
+// hears notes that it has asked the present hub who that is.
+func (h *host) hears() {
+	if h.asked != h.w.incarnation {
+		h.before, h.asked = h.asked, h.w.incarnation
+	}
+}

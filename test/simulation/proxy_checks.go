@@ -1,32 +1,12 @@
 package simulation
 
 import (
+	"maps"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/wake"
 )
-
-// probes are the checks that a Program asks for, each once, in the order of its frontends.
-func probes(program *lb.Program) []lb.Probe {
-	var out []lb.Probe
-	seen := map[lb.Probe]bool{}
-	for _, l := range program.Listeners {
-		for _, f := range l.Frontends {
-			pool, g := poolOf(program, f)
-			if pool == nil || g == nil || pool.Check.Kind == lb.CheckNone || pool.Check.Kind == "" {
-				continue
-			}
-			for _, m := range g.Members {
-				if p := (lb.Probe{Check: pool.Check, Address: m.Address}); !m.Draining && !seen[p] {
-					seen[p] = true
-					out = append(out, p)
-				}
-			}
-		}
-	}
-	return out
-}
 
 // poolOf is that of a frontend, and its group; nil: there is none.
 func poolOf(program *lb.Program, f lb.FrontendID) (*lb.Pool, *lb.Group) {
@@ -42,36 +22,34 @@ func poolOf(program *lb.Program, f lb.FrontendID) (*lb.Pool, *lb.Group) {
 	return nil, nil
 }
 
-// checked is a Program with what the host's checks have found, and what is carried over to checks that have found nothing yet.
-func (h *host) checked(next *lb.Program) *lb.Program {
-	if !h.w.Checks {
-		return next
+// hostChecker implements proxy.Checker. The schedule decides when each probe runs.
+type hostChecker struct{ *host }
+
+func (c hostChecker) Changed() <-chan struct{} { return c.healthChanged }
+
+func (c hostChecker) SetProbes(byTenant map[lb.TenantID]map[lb.Probe]struct{}) {
+	all := map[lb.Probe]struct{}{}
+	for _, probes := range byTenant {
+		maps.Copy(all, probes)
 	}
-	found := map[lb.Probe]lb.Verdict{}
-	carried := proxy.Carried(h.runs, next)
-	out := *next
-	out.Health = lb.Health{}
-	for _, p := range probes(next) {
-		v, known := h.found[p]
-		if !known {
-			v = carried[p.Check][p.Address]
+	c.probes = slices.SortedFunc(maps.Keys(all), lb.Probe.Compare)
+	maps.DeleteFunc(c.found, func(p lb.Probe, _ lb.Verdict) bool { return !slices.Contains(c.probes, p) })
+}
+
+func (c hostChecker) Verdicts() lb.Health {
+	out := lb.Health{}
+	for p, v := range c.found {
+		if out[p.Check] == nil {
+			out[p.Check] = lb.Verdicts{}
 		}
-		if v == lb.Unchecked {
-			continue
-		}
-		found[p] = v
-		if out.Health[p.Check] == nil {
-			out.Health[p.Check] = lb.Verdicts{}
-		}
-		out.Health[p.Check][p.Address] = v
+		out[p.Check][p.Address] = v
 	}
-	h.found = found
-	return &out
+	return out
 }
 
 // check is one check's result. False: it is the one before.
 func (h *host) check() bool {
-	all := probes(h.plane.program)
+	all := h.probes
 	if !h.up || len(all) == 0 {
 		return false
 	}
@@ -83,7 +61,7 @@ func (h *host) checkAll() {
 	if !h.w.Checks || !h.up {
 		return
 	}
-	for _, p := range probes(h.plane.program) {
+	for _, p := range h.probes {
 		h.probe(p)
 	}
 }
@@ -96,19 +74,8 @@ func (h *host) probe(p lb.Probe) bool {
 	if h.found[p] == v {
 		return false
 	}
-	h.found[p], h.dirty = v, true
+	h.found[p] = v
+	wake.Signal(h.healthChanged)
 	h.w.trace("%s finds %s %s", h.name, p.Address, v)
 	return true
-}
-
-// unhealthy is what a new process is told that checks found last.
-func (h *host) unhealthy() []lb.Probe {
-	var out []lb.Probe
-	for p, v := range h.found {
-		if v == lb.Unhealthy {
-			out = append(out, p)
-		}
-	}
-	slices.SortFunc(out, lb.Probe.Compare)
-	return out
 }

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 
@@ -206,4 +207,43 @@ func (p *plane) traffic(n func(int) int) bool {
 		}
 	}
 	return false
+}
+
+// hostDataplane implements dataplane.Dataplane on a host's plane.
+type hostDataplane struct{ *host }
+
+func (hostDataplane) Name() string                    { return "simulated" }
+func (hostDataplane) Check(*lb.Snapshot) []lb.Problem { return nil }
+func (hostDataplane) Close(context.Context) error     { return nil }
+func (d hostDataplane) Changed() <-chan struct{}      { return d.planeChanged }
+
+func (hostDataplane) Recover(context.Context, *lb.Program) (dataplane.Drift, error) {
+	return dataplane.Drift{}, nil
+}
+
+func (d hostDataplane) Apply(_ context.Context, next *lb.Program, _ lb.Changes) (dataplane.Outcome, error) {
+	// The reporter runs concurrently with Apply, and must not acknowledge next yet.
+	if w := d.w; !w.inside && w.n(2) == 0 {
+		w.inside = true
+		d.step(reporterComponent, d.proxy.Reporter.Step)
+		w.inside = false
+	}
+	d.plane.verdicts = next.Health
+	if d.w.has(ChecksIgnored) {
+		unchecked := *next
+		unchecked.Health, next = nil, &unchecked
+	}
+	if d.w.has(SpeaksBeforeApply) && !d.w.calm {
+		d.deferred = next
+	} else {
+		d.plane.apply(next, d.refuse)
+	}
+	return dataplane.Outcome{How: dataplane.Hot, Refused: d.plane.refused}, nil
+}
+
+func (d hostDataplane) Observe() dataplane.Observation {
+	if d.w.has(OpenConnectionsForgotten) {
+		return dataplane.Observation{}
+	}
+	return d.plane.observe()
 }

@@ -53,7 +53,7 @@ func (w *World) act() {
 			w.pump(h.link)
 		}
 	case x < 55:
-		w.hosts[w.n(hosts)].turn()
+		w.hosts[w.n(hosts)].reconcile()
 	case x < 85:
 		w.hosts[w.n(hosts)].report()
 	case x < 90:

@@ -76,7 +76,7 @@ func (w *World) round(d time.Duration) (rested bool) {
 		}
 		for _, h := range w.hosts {
 			h.checkAll()
-			busy = h.turn() || busy
+			busy = h.reconcile() || busy
 			busy = h.report() || busy
 			h.renew()
 		}

@@ -83,7 +83,7 @@ func (w *World) refuse() {
 func (w *World) recur() {
 	w.swing()
 	if w.Tempers.Starts && !w.inside && w.n(40) == 0 {
-		if h := w.hosts[w.n(hosts)]; h.up && h.fromHub {
+		if h := w.hosts[w.n(hosts)]; h.up && h.proxy.Applied().FromHub {
 			h.die(false)
 			h.start()
 			h.lag()

@@ -1,0 +1,134 @@
+package proxy
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+)
+
+func TestServedFromTheFileWhileTheHubIsAway(t *testing.T) {
+	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	l2, a2 := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		w := newWorld(t, dir)
+		w.list(l, a, proxytest.Class())
+		settle(100 * time.Millisecond)
+		w.set(l2)
+		w.set(a2)
+		settle(100 * time.Millisecond)
+		w.stop() // a plain addition is not lost by it
+		if !w.dp.closed {
+			t.Error("data plane was not closed")
+		}
+		w.hub.leave()
+		w.restart(dir)
+		defer func() { w.stop() }()
+		settle(400 * time.Millisecond)
+		w.serves()
+		settle(200 * time.Millisecond)
+		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
+
+		// The hub's view replaces it when it is complete, and is not mixed with it.
+		w.hub.comeBack()
+		w.proxy.inbox.Replace(watch.LoadBalancers, []watch.Object{l2.DeepCopy()}, w.next())
+		settle(5 * time.Second)
+		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
+		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Phase != v1alpha1.ProxyStarting {
+			t.Errorf("said %+v of what the file holds", st)
+		}
+		w.list(l2.DeepCopy(), a2.DeepCopy(), proxytest.Class())
+		settle(time.Second)
+		w.serves("192.0.2.2:80/TCP")
+		g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1")
+		if err != nil || len(g.Objects[watch.LoadBalancers]) != 1 || g.HubUID != "hub-uid" || g.ProxyUID == "" || g.Boot != w.proxy.Boot() {
+			t.Errorf("file %+v, %v", g, err)
+		}
+	})
+}
+
+func TestAFenceRemovesTheFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		w := newWorld(t, dir)
+		defer w.stop()
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
+		settle(time.Second)
+		w.hub.mu.Lock()
+		px := w.hub.proxies["edge-1"].DeepCopy()
+		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "burnt"}
+		w.hub.put(px)
+		w.hub.mu.Unlock()
+		settle(time.Second)
+		if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("file of a fenced proxy: %v", err)
+		}
+	})
+}
+
+func TestAnUnwritableFileHoldsUpWhatWouldBeReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "state")
+		if err := os.WriteFile(dir, nil, 0o600); err != nil { // a file where the directory should be
+			t.Fatal(err)
+		}
+		w := newWorld(t, dir)
+		defer w.stop()
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
+		settle(10 * time.Second)
+		w.serves("192.0.2.1:80/TCP")
+		if st := w.status(); len(st.AppliedResourceVersions) != 0 {
+			t.Errorf("said %+v without a file", st.AppliedResourceVersions)
+		}
+		if err := os.Remove(dir); err != nil {
+			t.Fatal(err)
+		}
+		settle(5 * time.Second)
+		if st := w.status(); st.Frontends != 1 {
+			t.Errorf("status %+v once the file could be written", st)
+		}
+	})
+}
+
+// A proxy that was down when somebody fenced it must not serve its file, however long its first view takes.
+func TestAFenceIsHeededBeforeTheFirstView(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		w := newWorld(t, dir)
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class())
+		settle(2 * time.Second)
+		w.stop()
+
+		w.hub.mu.Lock()
+		px := w.hub.proxies["edge-1"].DeepCopy()
+		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "its address is another's by now"}
+		w.hub.put(px)
+		w.hub.mu.Unlock()
+		w.dp.program = nil
+		w.start(dir)
+		defer w.stop()
+		settle(5 * time.Second)
+		w.serves()
+		if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("last-good file of a fenced proxy: %v", err)
+		}
+		w.list(l, a, proxytest.Class())
+		settle(20 * time.Millisecond)
+		if st := w.status(); len(st.Conditions) != 1 || st.Conditions[0].Reason != report.ReasonFenced {
+			t.Errorf("status at the first view: %+v", st)
+		}
+	})
+}

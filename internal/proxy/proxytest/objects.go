@@ -1,0 +1,69 @@
+package proxytest
+
+import (
+	"fmt"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+func Class() *v1alpha1.LoadBalancerClass {
+	return &v1alpha1.LoadBalancerClass{
+		ObjectMeta: metav1.ObjectMeta{Name: "edge", UID: "class", Generation: 1},
+		Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}},
+	}
+}
+
+// LoadBalancer and its address, in a namespace.
+func LoadBalancer(namespace, name, address string) (*clusterv1.LoadBalancer, *v1alpha1.Address) {
+	return &clusterv1.LoadBalancer{
+			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(namespace + name), Generation: 1},
+			Spec: clusterv1.LoadBalancerSpec{
+				ClassName: "edge", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"x": "y"}},
+				Ports: []clusterv1.Port{{Port: 80, TargetPort: 8080}},
+			},
+		}, &v1alpha1.Address{
+			ObjectMeta: metav1.ObjectMeta{Name: address, UID: types.UID("a-" + address), Generation: 1},
+			Spec: v1alpha1.AddressSpec{
+				Address: address, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+				Holders: []v1alpha1.Holder{{Namespace: namespace, Name: name, Ports: []string{"TCP/80"}}},
+			},
+		}
+}
+
+func TargetGroup(namespace string, targets ...v1alpha1.Target) *v1alpha1.TargetGroup {
+	return &v1alpha1.TargetGroup{
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "nodes-0", UID: types.UID("tg-" + namespace), Generation: 1, Labels: map[string]string{"x": "y"}},
+		Spec:       v1alpha1.TargetGroupSpec{Targets: targets},
+	}
+}
+
+// A hub that is not the one that it was.
+
+// Tenant is one with a namespace of its name, in an epoch of the hub, and of its agent.
+func Tenant(name string, hub, agent int64) *v1alpha1.Tenant {
+	return &v1alpha1.Tenant{
+		ObjectMeta: metav1.ObjectMeta{Name: name, UID: "t", Generation: 1},
+		Spec:       v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}},
+		Status:     v1alpha1.TenantStatus{HubEpoch: hub, AgentEpoch: agent},
+	}
+}
+
+// What is gone while the ledger still grants its address was lost, not deleted.
+
+func WithPhase(a *v1alpha1.Address, phase v1alpha1.AddressPhase) *v1alpha1.Address {
+	a = a.DeepCopy()
+	a.Spec.Phase = phase
+	a.Generation++
+	return a
+}
+
+// OnHosts are a LoadBalancer and its port on the addresses of all hosts.
+func OnHosts(namespace, name string, port int32) (*clusterv1.LoadBalancer, *v1alpha1.Address) {
+	l, a := LoadBalancer(namespace, name, fmt.Sprintf("hosts-edge.ipv4.tcp.%d", port))
+	l.Spec.Ports[0].Port = port
+	a.Spec.Address, a.Spec.Pool, a.Spec.Holders[0].Ports = "0.0.0.0", "hosts", []string{fmt.Sprintf("TCP/%d", port)}
+	return l, a
+}

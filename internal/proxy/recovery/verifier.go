@@ -1,0 +1,83 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+)
+
+const (
+	// MinVerifyDelay and askUpTo bound the pause before a hub that doesn't answer is asked again.
+	MinVerifyDelay = 50 * time.Millisecond
+	MaxVerifyDelay = 2 * time.Second
+)
+
+// Verifier reads the hub's identity whenever the Inbox needs it verified.
+type Verifier struct {
+	Name   string
+	Hub    watch.Hub
+	Inbox  *watch.Inbox
+	Self   *watch.Self
+	Logger *slog.Logger
+	// Jitter randomizes retry delays, like backoff.Jitter.
+	Jitter func(d time.Duration, low, high float64) time.Duration
+
+	failures int
+	lastErr  error
+	retryAt  time.Time
+}
+
+// Run verifies the hub on demand until ctx is done.
+func (v *Verifier) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		if v.Step(ctx) {
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-v.Inbox.Unverified():
+		case <-wake.At(v.retryAt):
+		}
+	}
+}
+
+// Step makes one attempt if one is due, and reports whether it did.
+func (v *Verifier) Step(ctx context.Context) bool {
+	if time.Now().Before(v.retryAt) {
+		return false
+	}
+	v.retryAt = time.Time{}
+	q, unverified := v.Inbox.BeginVerification()
+	if !unverified {
+		v.failures = 0
+		return false
+	}
+	switch a, err := watch.ReadHub(ctx, v.Hub, v.Name); {
+	case err == nil:
+		resolved := v.Inbox.FinishVerification(q, a)
+		generation, _ := v.Inbox.Generation() // No other goroutine starts a generation.
+		v.Self.ObserveFence(generation, a.Proxy)
+		if v.lastErr = nil; v.Inbox.Verified() {
+			return true
+		}
+		if resolved {
+			v.failures = 0 // A new request arrived during the read.
+		}
+	case errors.Is(err, ack.ErrUnorderedVersions) && !errors.Is(v.lastErr, ack.ErrUnorderedVersions):
+		v.lastErr = err
+		v.Logger.Error("unsupported hub; keeping the last known configuration", "err", err)
+	default:
+		if v.lastErr = err; v.failures == 0 && ctx.Err() == nil {
+			v.Logger.Warn("hub can't be confirmed; nothing that it says is taken meanwhile", "err", err)
+		}
+	}
+	v.retryAt = time.Now().Add(v.Jitter(backoff.Exponential(MinVerifyDelay, MaxVerifyDelay, v.failures), 0.75, 1))
+	v.failures++
+	return true
+}

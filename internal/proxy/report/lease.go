@@ -1,0 +1,182 @@
+package report
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+)
+
+const (
+	// RenewInterval is the time between two renewals, leaseFor what the Lease says that it is good for.
+	RenewInterval = 10 * time.Second
+	LeaseDuration = 30 * time.Second
+	// MinRenewInterval is the least time between two renewals, however often managers ask for one.
+	MinRenewInterval = time.Second
+	// countEvery renewals the proxies are counted.
+	countEvery = 6
+)
+
+// errUnsure: the hub may be another one, so nothing may be said to it yet.
+var errUnsure = errors.New("it is not sure that the hub is the one that it was")
+
+// Lease renews the Lease beside the Proxy from its registration on, at once when
+// a manager asks. It repeats how far the proxy is through, so that rest costs no other write.
+type Lease struct {
+	o      Options
+	boot   string
+	log    *slog.Logger
+	r      *Reporter
+	object *coordinationv1.Lease
+	// answered is the last question that a renewal followed.
+	answered string
+	// attempted and err describe the last attempt. next is when the following one is scheduled.
+	attempted, next    time.Time
+	err                error
+	attempts, failures int
+}
+
+// NewLease returns a Lease that publishes the versions that r has acknowledged.
+func NewLease(r *Reporter) *Lease {
+	return &Lease{o: r.o, boot: r.boot, log: r.log, r: r, next: time.Now()}
+}
+
+// Run renews the Lease until ctx is done.
+func (l *Lease) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		l.Step(ctx)
+		select {
+		case <-ctx.Done():
+		case <-l.r.own.WakeLease:
+		case <-wake.At(l.due()):
+		}
+	}
+}
+
+// due returns the time of the next attempt. That is earlier than scheduled if the hub has been
+// verified since the last attempt, or if a manager requests a renewal.
+func (l *Lease) due() time.Time {
+	switch unverified := errors.Is(l.err, errUnsure); {
+	case l.r.spoken.Load() == unregistered:
+		return time.Time{}
+	case unverified && l.may():
+		return l.attempted
+	case !unverified && l.r.own.RenewRequest() != l.answered:
+		return wake.Earlier(l.next, l.attempted.Add(MinRenewInterval))
+	}
+	return l.next
+}
+
+// Step makes one attempt to renew the Lease if one is due.
+func (l *Lease) Step(ctx context.Context) {
+	if !wake.Due(l.due()) {
+		return
+	}
+	pause, request := RenewInterval, l.r.own.RenewRequest()
+	switch l.err = l.renew(ctx); {
+	case ctx.Err() != nil:
+	case l.err != nil:
+		l.failures++
+		if l.failures == 1 && !errors.Is(l.err, errUnsure) {
+			l.log.Warn("lease can't be renewed", "err", l.err)
+		}
+		l.o.Metrics.write("failed", "lease")
+		pause = l.o.Jitter(backoff.Exponential(100*time.Millisecond, 2*time.Second, l.failures), 0.5, 1)
+	default:
+		l.failures = 0
+		if request != l.answered {
+			l.answered = request
+			pause = l.o.Jitter(pause, 0.5, 1) // All proxies receive the request at the same time.
+		}
+		l.o.Metrics.write("written", "lease")
+		if l.attempts%countEvery == 0 {
+			l.count(ctx)
+		}
+	}
+	l.attempts++
+	l.attempted = time.Now()
+	l.next = l.attempted.Add(pause)
+}
+
+// may says that the hub is known, and knows this process.
+func (l *Lease) may() bool {
+	era, _ := l.r.inbox.Generation()
+	return l.r.inbox.Verified() && l.r.spoken.Load() == int64(era)
+}
+
+// count makes status writes rarer where many proxies write.
+func (l *Lease) count(ctx context.Context) {
+	if n, err := l.o.Hub.CountProxies(ctx); err == nil {
+		l.r.interval.Store(int64(max(statusEvery, time.Duration(n)*statusPerProxy)))
+	}
+}
+
+func (l *Lease) renew(ctx context.Context) error {
+	if !l.may() {
+		return errUnsure
+	}
+	through, seq := "{}", int64(0)
+	if p := l.r.published.Load(); p != nil {
+		seq = p.seq
+		b, err := json.Marshal(p.through)
+		if err != nil {
+			return fmt.Errorf("encoding through: %w", err)
+		}
+		through = string(b)
+	}
+	for range 3 {
+		var next *coordinationv1.Lease
+		var err error
+		if l.object == nil {
+			next, err = l.o.Hub.CreateLease(ctx, l.fill(&coordinationv1.Lease{
+				ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: l.o.Name},
+			}, through, seq))
+		} else {
+			next, err = l.o.Hub.UpdateLease(ctx, l.fill(l.object.DeepCopy(), through, seq))
+		}
+		switch {
+		case err == nil:
+			l.object = next
+			return nil
+		case l.object != nil && (apierrors.IsNotFound(err) || apierrors.IsConflict(err)):
+			// Somebody else has written it, or the hub has lost what was written.
+			l.object = nil
+			l.r.inbox.RequestVerification()
+			return errUnsure
+		case apierrors.IsAlreadyExists(err):
+			if l.object, err = l.o.Hub.GetLease(ctx, v1alpha1.SystemNamespace, l.o.Name); err != nil {
+				l.object = nil
+				return fmt.Errorf("reading lease: %w", err)
+			}
+		default:
+			return fmt.Errorf("renewing lease: %w", err)
+		}
+	}
+	return fmt.Errorf("renewing lease %s: conflicts do not end", l.o.Name)
+}
+
+func (l *Lease) fill(to *coordinationv1.Lease, through string, seq int64) *coordinationv1.Lease {
+	now := metav1.NowMicro()
+	to.ManagedFields = nil
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationBoot, l.boot)
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationAppliedResourceVersions, through)
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationSeq, strconv.FormatInt(seq, 10))
+	if ptr.Deref(to.Spec.HolderIdentity, "") != l.boot {
+		to.Spec.AcquireTime = &now
+	}
+	to.Spec.HolderIdentity = &l.boot
+	to.Spec.LeaseDurationSeconds = ptr.To(int32(LeaseDuration / time.Second))
+	to.Spec.RenewTime = &now
+	return to
+}

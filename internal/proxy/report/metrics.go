@@ -1,0 +1,60 @@
+package report
+
+import (
+	"strconv"
+	"time"
+
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Metrics holds the metrics of the Reporter and the Lease.
+type Metrics struct {
+	versions  *prometheus.GaugeVec
+	writes    *prometheus.CounterVec
+	fileTime  prometheus.Histogram
+	fileFails prometheus.Counter
+}
+
+// NewMetrics registers the metrics with r. Durations use the given histogram buckets.
+func NewMetrics(r prometheus.Registerer, buckets []float64) *Metrics {
+	m := &Metrics{
+		versions: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "fairlead_proxy_through_resource_version",
+			Help: "Resource version that the proxy's status says it is through, by resource.",
+		}, []string{"resource"}),
+		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_proxy_writes_total",
+			Help: "Writes to the hub by object (status, report, lease) and result (written, deleted, conflict, failed).",
+		}, []string{"object", "result"}),
+		fileTime: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "fairlead_proxy_file_duration_seconds",
+			Help:    "Time that a write of the last-good file took.",
+			Buckets: buckets,
+		}),
+		fileFails: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "fairlead_proxy_file_failures_total",
+			Help: "Writes of the last-good file that failed; nothing is reported meanwhile.",
+		}),
+	}
+	r.MustRegister(m.versions, m.writes, m.fileTime, m.fileFails)
+	return m
+}
+
+func (m *Metrics) write(result, object string) { m.writes.WithLabelValues(object, result).Inc() }
+
+func (m *Metrics) filed(err error, d time.Duration) {
+	if err != nil {
+		m.fileFails.Inc()
+		return
+	}
+	m.fileTime.Observe(d.Seconds())
+}
+
+func (m *Metrics) through(v watch.Versions) {
+	for r := range watch.NumResources {
+		if n, err := strconv.ParseUint(v[r], 10, 64); err == nil {
+			m.versions.WithLabelValues(r.String()).Set(float64(n))
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package report
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/proxy/recovery"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"github.com/prometheus/client_golang/prometheus"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+func TestWhatIsAppliedAtTheVeryEndIsFiled(t *testing.T) {
+	dir := t.TempDir()
+	r := testReporter(nil, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
+	l, _ := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	r.Submit(Update{State: &State{FromHub: true}, Changes: []watch.Change{{Resource: watch.LoadBalancers, Key: watch.KeyOf(l), Object: l}}})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	r.Run(ctx)
+	if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || len(g.Objects[watch.LoadBalancers]) != 1 {
+		t.Errorf("file %+v, %v", g, err)
+	}
+}
+
+func TestWithoutAFileNothingWaitsForIt(t *testing.T) {
+	r := testReporter(nil, nil)
+	for range 1000 {
+		r.take(&Update{State: &State{FromHub: true}, Changes: []watch.Change{{Resource: watch.Tenants, Key: watch.Key{Name: "a"}, Object: &v1alpha1.Tenant{}}}}, time.Now())
+		if _, err := r.keepFile(time.Now()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(r.unfiled) > 0 {
+		t.Errorf("%d changes wait for a file that is not kept", len(r.unfiled))
+	}
+}
+
+func TestAnEpochIsSaidWithWhatIsSaidOfTheHub(t *testing.T) {
+	in := watch.NewInbox(func(watch.Resource, string) {})
+	in.Adopt(0, 4, 0)
+	r := &Reporter{inbox: in, state: &State{Epoch: 3, Frozen: &recovery.Frozen{}}}
+	if n := r.epoch(); n != 3 {
+		t.Errorf("epoch %d is said while what is served is of 3", n)
+	}
+	r.era = 1
+	if n := r.epoch(); n != 4 {
+		t.Errorf("epoch %d is said of another era", n)
+	}
+}
+
+// The hub becomes another after the file was kept, and before that one is told anything.
+func TestAHubThatChangesHearsNothingBeforeTheFileSaysSo(t *testing.T) {
+	hub, dir := &emptyHub{}, t.TempDir()
+	r := testReporter(hub, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
+	r.state = &State{FromHub: true, Program: &lb.Program{}}
+	in := r.inbox
+
+	in.RecordWrite(0, "one", "px", 5)
+	r.removal = true
+	if _, err := r.keepFile(time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	in.Lost(watch.SelfProxy)
+	q, _ := in.BeginVerification()
+	in.FinishVerification(q, watch.HubState{HubUID: "hub-uid"})
+	if _, err := r.say(context.Background(), time.Now(), 0); err != nil || hub.registered {
+		t.Errorf("registered: %v, %v", hub.registered, err)
+	}
+	// A registration that was about to begin reads the other hub, and not the one that it was for.
+	if err := r.register(context.Background()); err == nil || hub.registered {
+		t.Errorf("registered: %v, %v", hub.registered, err)
+	}
+	if _, err := r.tell(context.Background(), time.Now()); err != nil || !hub.registered {
+		t.Errorf("registered: %v, %v", hub.registered, err)
+	}
+	if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != v1alpha1.ReasonHubReplaced {
+		t.Errorf("the file: %v, %+v", err, g)
+	}
+}
+
+func testReporter(hub watch.Hub, f *checkpoint.Writer) *Reporter {
+	in := watch.NewInbox(func(watch.Resource, string) {})
+	o := Options{Name: "edge-1", Pool: "edge", Hub: hub, Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), nil)}
+	return New(o, "boot", in, watch.NewSelf(in), f)
+}
+
+// emptyHub is a hub without objects that accepts a registration.
+type emptyHub struct {
+	watch.Hub
+	registered bool
+}
+
+func (*emptyHub) UID(context.Context) (string, error) { return "hub-uid", nil }
+
+func (*emptyHub) GetProxy(_ context.Context, name string) (*v1alpha1.Proxy, error) {
+	return nil, apierrors.NewNotFound(schema.GroupResource{Resource: "proxies"}, name)
+}
+
+func (h *emptyHub) CreateProxy(_ context.Context, px *v1alpha1.Proxy) (*v1alpha1.Proxy, error) {
+	h.registered = true
+	return px, nil
+}
+
+func (*emptyHub) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1alpha1.Proxy, error) {
+	return px, nil
+}
+
+func (*emptyHub) ListReports(context.Context, string) ([]v1alpha1.ProxyReport, error) {
+	return nil, nil
+}
+
+func TestAReportWhoseAnswerWasLostIsNamed(t *testing.T) {
+	s := newReports(Options{Name: "edge-1"}, "this")
+	of := func(boot, version string) *v1alpha1.ProxyReport {
+		return &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "edge-1", ResourceVersion: version}, Boot: boot}
+	}
+	s.stands(of("another", "7"))
+	if s.version != "" || s.unsaid {
+		t.Errorf("another boot's report counts: version %q", s.version)
+	}
+	s.stands(of("this", "8"))
+	if s.version != "8" || !s.unsaid {
+		t.Errorf("version %q, unsaid %v", s.version, s.unsaid)
+	}
+	s.believe("prod", watch.NewReportEvent(of("this", "9")))
+	if s.version != "9" {
+		t.Errorf("version %q after the watch told of it", s.version)
+	}
+}

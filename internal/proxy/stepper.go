@@ -1,0 +1,65 @@
+package proxy
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"fairlead.dev/fairlead/internal/proxy/recovery"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+)
+
+// Stepper runs a proxy without goroutines, so that the caller decides the order in which its
+// components advance. The caller also delivers watch events to Inbox and Self.
+// Options.Source, Probe and Names are not supported.
+type Stepper struct {
+	Inbox    *watch.Inbox
+	Self     *watch.Self
+	Verifier *recovery.Verifier
+	Reporter *report.Reporter
+	Lease    *report.Lease
+
+	loop *loop
+}
+
+// NewStepper starts a proxy. If old is not nil, the proxy takes over from it as in a hot restart.
+func NewStepper(ctx context.Context, o Options, env Environment, old *Stepper) (*Stepper, error) {
+	p := newProxy(o, env)
+	var l *loop
+	if old != nil {
+		old.Reporter.Flush()
+		l = p.load(hotStarted, old.loop.verdicts().Unhealthy())
+	} else {
+		l = p.load(coldStarted, nil)
+	}
+	return &Stepper{p.inbox, p.own, p.verifier, l.reporter, report.NewLease(l.reporter), l}, l.start(ctx)
+}
+
+// StepLoop reconciles once if an event is pending or a deadline has passed, and reports whether it did.
+func (s *Stepper) StepLoop(ctx context.Context) bool {
+	l := s.loop
+	pending := wake.Pending(l.inbox.Changed(), l.own.WakeLoop) || wake.Due(l.due())
+	if l.fenceUnknown && (l.readFence(ctx, new(atomic.Bool)) || !time.Now().Before(l.syncDeadline)) {
+		l.fenceUnknown, pending = false, true
+	}
+	if wake.Pending(l.o.Checker.Changed()) {
+		l.healthDirty, pending = true, true
+	}
+	if wake.Pending(l.o.Dataplane.Changed()) {
+		l.observeDirty, pending = true, true
+	}
+	if pending {
+		l.reconcile(ctx)
+	}
+	return pending
+}
+
+// Applied returns the state after the last Apply, or the zero State before the first.
+func (s *Stepper) Applied() report.State {
+	if s.loop.state == nil {
+		return report.State{}
+	}
+	return *s.loop.state
+}

@@ -1,0 +1,124 @@
+package watch
+
+import (
+	"reflect"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// Resource identifies a watched kind. It is an index into the kinds table.
+type Resource int
+
+// Changes are processed in this order, so a kind must follow those that its Retention depends on.
+const (
+	Addresses Resource = iota
+	LoadBalancers
+	TargetGroups
+	Classes
+	Tenants
+)
+
+// NumResources is the number of watched kinds.
+const NumResources = Resource(len(kinds))
+
+// kinds lists the kinds that the configuration is built from. Watches, acknowledgements, the
+// checkpoint and hub recovery are all derived from this table. The rows are unkeyed so that a
+// missing column does not compile.
+var kinds = [...]kind{
+	Addresses:     {ack.Addresses, v1alpha1.GroupVersion, &v1alpha1.Address{}, &v1alpha1.AddressList{}, trimAddress, RetainNever, ResyncByAddress},
+	LoadBalancers: {ack.LoadBalancers, clusterv1.GroupVersion, &clusterv1.LoadBalancer{}, &clusterv1.LoadBalancerList{}, trimLoadBalancer, RetainWhileAllocated, ResyncByNamespace},
+	TargetGroups:  {ack.TargetGroups, v1alpha1.GroupVersion, &v1alpha1.TargetGroup{}, &v1alpha1.TargetGroupList{}, trimTargetGroup, RetainWithLoadBalancers, ResyncByNamespace},
+	Classes:       {ack.Classes, v1alpha1.GroupVersion, &v1alpha1.LoadBalancerClass{}, &v1alpha1.LoadBalancerClassList{}, trimClass, RetainWhileClassInUse, ResyncByClass},
+	Tenants:       {ack.Tenants, v1alpha1.GroupVersion, &v1alpha1.Tenant{}, &v1alpha1.TenantList{}, trimTenant, RetainWhileTenantInUse, ResyncByTenant},
+}
+
+type kind struct {
+	name         string
+	groupVersion schema.GroupVersion
+	object       Object
+	list         runtime.Object
+	// trim clears the fields that do not affect the configuration. A change to any status field
+	// that it keeps triggers a rebuild.
+	trim      func(Object)
+	retention Retention
+	resync    ResyncScope
+}
+
+// Retention determines how long the proxy keeps using an object that has disappeared from the hub.
+type Retention int
+
+const (
+	// RetainNever drops the object immediately.
+	RetainNever Retention = iota
+	// RetainWhileAllocated keeps the object while an Address is allocated to it.
+	RetainWhileAllocated
+	// RetainWithLoadBalancers keeps the object while a LoadBalancer in its namespace is retained.
+	RetainWithLoadBalancers
+	// RetainWhileClassInUse keeps a class while a LoadBalancer with an address may use it.
+	RetainWhileClassInUse
+	// RetainWhileTenantInUse keeps a Tenant while its namespace has addresses and no other Tenant.
+	RetainWhileTenantInUse
+)
+
+// ResyncScope determines when an object follows the hub again after a restore or replacement.
+type ResyncScope int
+
+const (
+	// ResyncByAddress waits until the hub's allocation matches the one that the proxy serves.
+	ResyncByAddress ResyncScope = iota
+	// ResyncByNamespace waits for the object's namespace.
+	ResyncByNamespace
+	// ResyncByClass waits for every namespace that uses the class.
+	ResyncByClass
+	// ResyncByTenant waits for the Tenant's namespace.
+	ResyncByTenant
+)
+
+// String returns the plural resource name, which is also the key in version vectors.
+func (r Resource) String() string { return kinds[r].name }
+
+// New returns an empty object of the kind.
+func (r Resource) New() Object { return kinds[r].object.DeepCopyObject().(Object) }
+
+// Retention returns the kind's retention policy.
+func (r Resource) Retention() Retention { return kinds[r].retention }
+
+// ResyncScope returns the kind's resync scope.
+func (r Resource) ResyncScope() ResyncScope { return kinds[r].resync }
+
+// ParseResource returns the watched kind with the given plural name.
+func ParseResource(name string) (Resource, bool) {
+	i := slices.IndexFunc(kinds[:], func(k kind) bool { return k.name == name })
+	return Resource(i), i >= 0
+}
+
+// ResourceOf returns the kind of an object, which must be of a watched kind.
+func ResourceOf(o Object) Resource {
+	return Resource(slices.IndexFunc(kinds[:], func(k kind) bool { return reflect.TypeOf(k.object) == reflect.TypeOf(o) }))
+}
+
+func trimAddress(Object) {}
+
+func trimLoadBalancer(o Object) {
+	if IsMoving(o) {
+		o.SetDeletionTimestamp(nil) // Keep serving it until its clients use the new hub's address.
+	}
+	o.(*clusterv1.LoadBalancer).Status = clusterv1.LoadBalancerStatus{}
+}
+
+func trimTargetGroup(o Object) {
+	g := o.(*v1alpha1.TargetGroup)
+	g.Status = quotaOf(g)
+}
+
+func trimClass(o Object) { o.(*v1alpha1.LoadBalancerClass).Status = v1alpha1.LoadBalancerClassStatus{} }
+
+func trimTenant(o Object) {
+	t := o.(*v1alpha1.Tenant)
+	t.Status = v1alpha1.TenantStatus{HubEpoch: t.Status.HubEpoch, AgentEpoch: t.Status.AgentEpoch}
+}

@@ -1,0 +1,82 @@
+package watch
+
+import (
+	"bytes"
+	"os"
+	"reflect"
+	"slices"
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+)
+
+func TestKindsAreConsistentAndPermitted(t *testing.T) {
+	manifest, err := os.ReadFile("../../../config/rbac/hub/proxy.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var rules []rbacv1.PolicyRule
+	for document := range bytes.SplitSeq(manifest, []byte("\n---\n")) {
+		var role rbacv1.ClusterRole
+		if err := yaml.Unmarshal(document, &role); err != nil {
+			t.Fatal(err)
+		}
+		if role.Kind == "ClusterRole" {
+			rules = append(rules, role.Rules...)
+		}
+	}
+	for r := range NumResources {
+		k := kinds[r]
+		k.trim(r.New()) // Panics if the row names another kind's function.
+		name := reflect.TypeOf(k.object).Elem().Name()
+		plural, _ := meta.UnsafeGuessKindToResource(k.groupVersion.WithKind(name))
+		if plural.Resource != k.name || reflect.TypeOf(k.list).Elem().Name() != name+"List" {
+			t.Errorf("row %s has object %T and list %T", r, k.object, k.list)
+		}
+		for _, verb := range []string{"list", "watch"} {
+			if !slices.ContainsFunc(rules, func(rule rbacv1.PolicyRule) bool {
+				return slices.Contains(rule.APIGroups, k.groupVersion.Group) && slices.Contains(rule.Resources, k.name) && slices.Contains(rule.Verbs, verb)
+			}) {
+				t.Errorf("the proxy's ClusterRole does not permit %s on %s", verb, r)
+			}
+		}
+	}
+}
+
+// Of a TargetGroup's status nothing is kept but what the Tenant's quota leaves in, and whether somebody has judged that: how many
+// members are well, which changes all the time, is no news.
+func TestWhatTheQuotaLeavesInIsKept(t *testing.T) {
+	type status = v1alpha1.TargetGroupStatus
+	group := func(s status) *v1alpha1.TargetGroup {
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "nodes-0", Generation: 1}, Status: s}
+		strip(TargetGroups, g)
+		return g
+	}
+	well := []metav1.Condition{{Type: v1alpha1.ConditionHealthy}}
+	for name, c := range map[string]struct{ is, kept, later status }{
+		"nobody looked":          {status{}, status{}, status{TargetCount: 2, WithinQuota: []string{"a"}}},
+		"judged":                 {status{TargetCount: 2, WithinQuota: []string{"a"}, Conditions: well}, status{WithinQuota: []string{"a"}}, status{TargetCount: 2, WithinQuota: []string{"a", "b"}}},
+		"none is left in":        {status{TargetCount: 2, BeyondQuota: 2}, status{BeyondQuota: 2}, status{TargetCount: 2, BeyondQuota: 1}},
+		"seen by who lists none": {status{TargetCount: 2, Conditions: well}, status{TargetCount: 1}, status{TargetCount: 0}},
+		"seen empty":             {status{}, status{}, status{TargetCount: 2}},
+	} {
+		g := group(c.is)
+		well := group(*c.is.DeepCopy())
+		well.Status.Members = "2/2"
+		strip(TargetGroups, well)
+		if !servedAlike(g, well) || servedAlike(g, group(c.later)) {
+			t.Errorf("%s: how many are well is news, or who is left in is none", name)
+		}
+		if !equality.Semantic.DeepEqual(g.Status, c.kept) {
+			t.Errorf("%s: %+v is kept, want %+v", name, g.Status, c.kept)
+		}
+		if !servedAlike(g, group(c.is)) {
+			t.Errorf("%s: what was kept isn't taken for the same", name)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package watch
+
+import (
+	"maps"
+	"reflect"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
+)
+
+// Object is an object of the hub.
+type Object interface {
+	metav1.Object
+	runtime.Object
+}
+
+// Key names an object within its resource.
+type Key struct{ Namespace, Name string }
+
+func KeyOf(o metav1.Object) Key { return Key{o.GetNamespace(), o.GetName()} }
+
+// Change is an object that is new or different, or gone (Object nil).
+type Change struct {
+	Resource Resource
+	Key      Key
+	Object   Object
+}
+
+// Versions is a resource version for each resource; "" where nothing was listed yet.
+type Versions [NumResources]string
+
+// ByName returns the versions that are set, keyed by resource name.
+func (v Versions) ByName() v1alpha1.ResourceVersions {
+	out := v1alpha1.ResourceVersions{}
+	for r := range NumResources {
+		if v[r] != "" {
+			out[r.String()] = v[r]
+		}
+	}
+	return out
+}
+
+// Newer reports whether resource version a is later than b, of the same resource. The empty
+// version precedes all others. Client.UID rejects a hub whose versions are not integers.
+func Newer(a, b string) bool {
+	if b == "" {
+		return a != ""
+	}
+	c, err := resourceversion.CompareResourceVersion(a, b)
+	return err == nil && c > 0
+}
+
+const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
+
+// strip takes away what nothing is built from, so that it is neither kept nor
+// compared. o is not shared with anybody yet.
+func strip(r Resource, o Object) {
+	o.SetManagedFields(nil)
+	delete(o.GetAnnotations(), lastApplied)
+	kinds[r].trim(o)
+}
+
+// servedAlike says that nothing that is built from differs: a write to
+// somebody's status, or to the managed fields, changes no traffic.
+func servedAlike(a, b Object) bool {
+	return a.GetUID() == b.GetUID() &&
+		a.GetGeneration() == b.GetGeneration() &&
+		(a.GetDeletionTimestamp() == nil) == (b.GetDeletionTimestamp() == nil) &&
+		maps.Equal(a.GetLabels(), b.GetLabels()) &&
+		maps.Equal(a.GetAnnotations(), b.GetAnnotations()) &&
+		reflect.DeepEqual(statusOf(a), statusOf(b))
+}
+
+// quotaOf is what a TargetGroup's status says that matters here: who is within the Tenant's quota, and whether that was judged.
+func quotaOf(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
+	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, BeyondQuota: g.Status.BeyondQuota}
+	if len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
+		s.TargetCount = min(g.Status.TargetCount, 1) // translate.Admit only checks for zero.
+	}
+	return s
+}
+
+// statusOf returns the object's status, or nil if its kind has none.
+func statusOf(o Object) any {
+	if status := reflect.ValueOf(o).Elem().FieldByName("Status"); status.IsValid() {
+		return status.Addr().Interface()
+	}
+	return nil
+}
+
+// Objects are those of each resource.
+type Objects [NumResources]map[Key]Object
+
+func NewObjects() (o Objects) {
+	for r := range o {
+		o[r] = map[Key]Object{}
+	}
+	return o
+}
+
+// All yields every object as a Change.
+func (o *Objects) All(yield func(Change) bool) {
+	for r := range NumResources {
+		for k, object := range o[r] {
+			if !yield(Change{r, k, object}) {
+				return
+			}
+		}
+	}
+}
+
+// Apply takes a change in.
+func (o *Objects) Apply(c Change) {
+	if c.Object == nil {
+		delete(o[c.Resource], c.Key)
+	} else {
+		o[c.Resource][c.Key] = c.Object
+	}
+}
+
+// IsMoving says that an object is deleted because it moves to another hub.
+func IsMoving(o Object) bool {
+	_, ok := o.GetAnnotations()[clusterv1.MoveAnnotation]
+	return ok
+}

@@ -1,0 +1,128 @@
+package watch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/utils/clock"
+)
+
+// reconnect is the pause between attempts to reach the hub: doubled up to one
+// second, then up to twice that by chance, so that proxies don't come back in step.
+func reconnect() *wait.Backoff {
+	return &wait.Backoff{Duration: 50 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 6, Cap: time.Second}
+}
+
+// Watch delivers the five resources to in, and the own Proxy and ProxyReports
+// to own, until ctx ends. An API server finds the watchers of one name by that
+// name: the reports of others cost neither side anything. When the hub is
+// another one, everything is listed anew.
+func (c *Client) Watch(ctx context.Context, in *Inbox, own *Self) {
+	var all sync.WaitGroup
+	each := func(gv schema.GroupVersion, resource, fields string, of, list runtime.Object, into func(era int) cache.ReflectorStore, opened, lost func()) {
+		lw := &listWatch{client: c.groups[gv], parameters: c.parameters, resource: resource, fields: fields, list: list.DeepCopyObject, opened: opened, lost: lost}
+		all.Go(func() {
+			for ctx.Err() == nil {
+				era, cancel := context.WithCancel(ctx)
+				n, ends := in.Generation()
+				go func() {
+					select {
+					case <-ends:
+						cancel()
+					case <-era.Done():
+					}
+				}()
+				c.reflect(era, lw, of, into(n))
+				cancel()
+			}
+		})
+	}
+	for r := range NumResources {
+		each(kinds[r].groupVersion, r.String(), "", r.New(), kinds[r].list, func(era int) cache.ReflectorStore { return store{in, r, era} }, func() { in.Opened(r) }, func() { in.Lost(r) })
+	}
+	named := "metadata.name=" + c.name
+	each(v1alpha1.GroupVersion, "proxies", named, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, own.ProxyStore, func() { in.Opened(SelfProxy) }, func() { in.Lost(SelfProxy) })
+	each(v1alpha1.GroupVersion, "proxyreports", named, &v1alpha1.ProxyReport{}, &v1alpha1.ProxyReportList{}, func(era int) cache.ReflectorStore { return reportStore{own, era} }, func() {}, func() {})
+	all.Wait()
+}
+
+// reflect lists and watches one resource until ctx ends.
+func (c *Client) reflect(ctx context.Context, lw *listWatch, of runtime.Object, into cache.ReflectorStore) {
+	resource := lw.resource
+	r := cache.NewReflectorWithOptions(lw, of, into, cache.ReflectorOptions{Name: resource, Backoff: reconnect()})
+	pause := reconnect().DelayWithReset(clock.RealClock{}, 10*time.Second)
+	for ctx.Err() == nil {
+		if err := r.ListAndWatchWithContext(ctx); err != nil && ctx.Err() == nil {
+			c.watchErrors(resource, err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause()):
+		}
+	}
+}
+
+// listWatch is a cache.ListerWatcherWithContext whose lists are consistent:
+// where the reflector falls back from streaming to a list of version "0",
+// which may be any old state, the newest is asked for instead.
+type listWatch struct {
+	client     rest.Interface
+	parameters runtime.ParameterCodec
+	resource   string
+	fields     string
+	list       func() runtime.Object
+	// opened is called before the first event of each watch, lost when it has ended.
+	opened, lost func()
+}
+
+func (l *listWatch) request(o metav1.ListOptions) *rest.Request {
+	o.FieldSelector = l.fields
+	return l.client.Get().Resource(l.resource).VersionedParams(&o, l.parameters).MaxRetries(0)
+}
+
+func (l *listWatch) ListWithContext(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+	if o.ResourceVersion == "0" {
+		o.ResourceVersion, o.ResourceVersionMatch = "", ""
+	}
+	out := l.list()
+	return out, l.request(o).Do(ctx).Into(out)
+}
+
+func (l *listWatch) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+	o.Watch = true
+	w, err := l.request(o).Watch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l.opened()
+	return &opened{w, l.lost, sync.Once{}}, nil
+}
+
+// opened is a watch that says when it ends: who reads it stops it then.
+type opened struct {
+	watch.Interface
+	lost func()
+	once sync.Once
+}
+
+func (w *opened) Stop() {
+	w.Interface.Stop()
+	w.once.Do(w.lost)
+}
+
+func (l *listWatch) List(o metav1.ListOptions) (runtime.Object, error) {
+	return l.ListWithContext(context.Background(), o)
+}
+
+func (l *listWatch) Watch(o metav1.ListOptions) (watch.Interface, error) {
+	return l.WatchWithContext(context.Background(), o)
+}

@@ -1,0 +1,257 @@
+package watch
+
+import (
+	"testing"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// What an Inbox makes of doubts, questions and answers, one by one.
+
+// knows is an Inbox that remembers hub one, and has listed everything at version 10.
+func knows(t *testing.T) *Inbox {
+	in := NewInbox(func(Resource, string) {})
+	in.RecordWrite(0, "one", "px", 5)
+	for r := range NumResources {
+		in.Replace(r, nil, "10")
+	}
+	if answers(in, one(5)); !in.Verified() {
+		t.Fatal("it doubts its hub")
+	}
+	in.Take()
+	return in
+}
+
+// one is hub one's answer, where the own Proxy stands at a seq.
+func one(seq int64) HubState {
+	px := &v1alpha1.Proxy{}
+	px.UID, px.Status.Seq = "px", seq
+	return HubState{HubUID: "one", Proxy: px}
+}
+
+// answers answers the present question.
+func answers(in *Inbox, a HubState) {
+	q, _ := in.BeginVerification()
+	in.FinishVerification(q, a)
+}
+
+func TestTheLastOfTwoListsInDoubtCounts(t *testing.T) {
+	in := knows(t)
+	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
+	b, _ := proxytest.LoadBalancer("shop", "b", "192.0.2.2")
+	in.Replace(LoadBalancers, []Object{a}, "20")
+	in.Replace(LoadBalancers, []Object{b}, "21")
+	answers(in, one(5))
+	if d := in.Take(); len(d.Changes) != 1 || d.Changes[0].Key != KeyOf(b) {
+		t.Errorf("changes %+v", d.Changes)
+	}
+}
+
+func TestWhoKnowsNoHubDoubtsNone(t *testing.T) {
+	in := NewInbox(func(Resource, string) {})
+	if in.Lost(SelfProxy); !in.Verified() {
+		t.Error("it doubts a hub that it doesn't know")
+	}
+}
+
+// A status may have been emptied by somebody, where the own Proxy was read before; where it wasn't, less than was written was lost.
+func TestAStatusThatWasEmptied(t *testing.T) {
+	in := knows(t)
+	if !in.Matches(0, one(0), true) || !in.Verified() {
+		t.Error("an emptied status is taken for another hub's")
+	}
+	if in.Matches(0, one(0), false) || in.Verified() {
+		t.Error("a status that lacks what was written raises no doubt")
+	}
+}
+
+// An answer settles what was in doubt before it was asked for, and nothing since.
+func TestAnAnswerSettlesNothingThatCameSince(t *testing.T) {
+	in := knows(t)
+	in.Lost(SelfProxy)
+	q, _ := in.BeginVerification()
+	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
+	in.Replace(LoadBalancers, []Object{a}, "5") // Older than what was known.
+	in.FinishVerification(q, one(5))
+	if d := in.Take(); in.Verified() || in.Frozen() != nil || len(d.Changes) > 0 {
+		t.Errorf("sure %v, frozen %v, changes %+v", in.Verified(), in.Frozen(), d.Changes)
+	}
+	answers(in, one(5))
+	if f := in.Frozen(); f == nil || f.Reason != v1alpha1.ReasonHubRestored {
+		t.Errorf("an older list is taken for the hub's: %v", f)
+	}
+}
+
+// replacedHub is an Inbox whose hub one was replaced by hub two.
+func replacedHub(t *testing.T) *Inbox {
+	in := knows(t)
+	in.Opened(SelfProxy)
+	answers(in, one(5))
+	in.Lost(LoadBalancers)
+	if answers(in, HubState{HubUID: "two"}); in.Frozen() == nil {
+		t.Fatal("another hub is taken for the same")
+	}
+	return in
+}
+
+// A watch of the hub before says nothing of what the next one has.
+func TestAWatchOfTheHubBeforeDoesNotStand(t *testing.T) {
+	in := replacedHub(t)
+	in.RecordWrite(1, "two", "px2", 1)
+	in.RequestVerification()
+	answers(in, HubState{HubUID: "two"})
+	if era, _ := in.Generation(); era != 2 {
+		t.Errorf("era %d after the Proxy was lost", era)
+	}
+	in = knows(t) // Its own watch never opened.
+	in.SelfDeleted()
+	in.RequestVerification()
+	if answers(in, HubState{HubUID: "one"}); in.Frozen() == nil {
+		t.Error("a deletion counts that no watch can have seen")
+	}
+}
+
+func TestNothingIsTakenOfAHubThatChangedBeforeItIsListed(t *testing.T) {
+	in := replacedHub(t)
+	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
+	in.Set(LoadBalancers, a)
+	if d := in.Take(); len(d.Changes) > 0 {
+		t.Errorf("changes %+v", d.Changes)
+	}
+}
+
+func TestAnotherProxyOfThatNameTellsOfARestoredHub(t *testing.T) {
+	a := one(9)
+	a.Proxy.UID = "another"
+	if c := (HubIdentity{HubUID: "one", ProxyUID: "px", Seq: 5}).changed(a); c == nil || c.Reason != v1alpha1.ReasonHubRestored {
+		t.Errorf("change %+v", c)
+	}
+	if IsProxyNotFound(apierrors.NewConflict(schema.GroupResource{Resource: "proxies"}, "edge-1", nil), "edge-1") {
+		t.Error("a conflict is taken for a hub that has no such Proxy")
+	}
+}
+
+// TestNobodyRegistersInAHubThatHeDoesNotKnow: it may have become another since it was confirmed, and a proxy that wrote
+// there would know that one from then on.
+func TestNobodyRegistersInAHubThatHeDoesNotKnow(t *testing.T) {
+	px := func(uid types.UID, seq int64) *v1alpha1.Proxy {
+		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Seq: seq}}
+	}
+	for name, c := range map[string]struct {
+		answer HubState
+		same   bool
+	}{
+		"the same":            {HubState{"h", px("p", 5)}, true},
+		"another hub":         {HubState{"other", px("p", 5)}, false},
+		"it has lost the own": {HubState{"h", nil}, false},
+		"it has another":      {HubState{"h", px("q", 5)}, false},
+		"it is older":         {HubState{"h", px("p", 4)}, false},
+	} {
+		in := NewInbox(func(Resource, string) {})
+		in.memory = HubIdentity{HubUID: "h", ProxyUID: "p", Seq: 5}
+		if in.Matches(0, c.answer, false) != c.same || in.Verified() != c.same {
+			t.Errorf("%s: sure %v", name, in.Verified())
+		}
+	}
+}
+
+func TestAFileFollowsTheFirstHubAgain(t *testing.T) {
+	in := NewInbox(func(Resource, string) {})
+	in.RestoreIdentity(HubIdentity{HubUID: "one", ProxyUID: "p", Seq: 5, Frozen: v1alpha1.ReasonHubReplaced, Stale: true}, false)
+	if m := in.Identity(); m.Frozen != v1alpha1.ReasonHubReplaced || !m.Stale {
+		t.Fatalf("memory %+v", m)
+	}
+	in.RecordWrite(0, "two", "q", 1)
+	in.Lost(SelfProxy)
+	q, _ := in.BeginVerification()
+	in.FinishVerification(q, HubState{"one", &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "p"}, Status: v1alpha1.ProxyStatus{Seq: 5}}})
+	if m := in.Identity(); in.Frozen() != nil || m.Frozen != "" || m.Stale {
+		t.Errorf("frozen %v, memory %+v once the first hub answers again", in.Frozen(), m)
+	}
+}
+
+// A hub that has lost something is not the first one again, though it has what was written there since, and another one answered
+// in between.
+func TestAHubThatHasLostSomethingIsNotTheFirstAgain(t *testing.T) {
+	in := NewInbox(func(Resource, string) {})
+	says := func(a HubState) {
+		in.Lost(SelfProxy)
+		q, _ := in.BeginVerification()
+		in.FinishVerification(q, a)
+	}
+	own := func(uid types.UID, seq int64) *v1alpha1.Proxy {
+		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Seq: seq}}
+	}
+	in.RecordWrite(0, "one", "p", 5)
+	says(HubState{"one", own("p", 3)})
+	in.RecordWrite(1, "one", "p", 6)
+	next := NewInbox(func(Resource, string) {})
+	next.RestoreIdentity(in.Identity(), false)
+	next.RecordWrite(0, "one", "p", 7)
+	in = next
+	says(HubState{"two", nil})
+	in.RecordWrite(1, "two", "q", 8)
+	says(HubState{"one", own("p", 7)})
+	if f := in.Frozen(); f == nil || f.Reason != v1alpha1.ReasonHubRestored {
+		t.Errorf("frozen %v", f)
+	}
+}
+
+func TestWatchesOfTheFirstHubAreNotHeardInTheNextEra(t *testing.T) {
+	in := NewInbox(func(Resource, string) {})
+	own := NewSelf(in)
+	in.RecordWrite(0, "one", "px", 5)
+	in.Lost(SelfProxy)
+	q, _ := in.BeginVerification()
+	in.FinishVerification(q, HubState{HubUID: "two"})
+
+	_, at := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	at.ResourceVersion = "900"
+	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", ResourceVersion: "900"}}
+	report := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "edge-1", ResourceVersion: "900"}}
+	hear := func(era int) (n int) {
+		of := store{in, Addresses, era}
+		for what, err := range map[string]error{
+			"list":        of.Replace([]any{at.DeepCopy()}, "900"),
+			"set":         of.Update(at.DeepCopy()),
+			"own list":    ownStore{own, era}.Replace([]any{px}, "900"),
+			"own":         ownStore{own, era}.Update(px),
+			"report":      reportStore{own, era}.Update(report),
+			"report list": reportStore{own, era}.Replace([]any{report}, "900"),
+			"bookmark":    of.Bookmark("900"),
+		} {
+			if err != nil {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+		in.mu.Lock()
+		if !in.unlisted[Addresses] {
+			n++
+		}
+		in.mu.Unlock()
+		if x, listed := own.Latest(); x != nil || listed {
+			n++
+		}
+		if h := own.TakeReports(); h.Listed != nil || h.Changed != nil {
+			n++
+		}
+		return n
+	}
+	if n := hear(0); n > 0 {
+		t.Errorf("%d of 3 that the hub before says are heard", n)
+	}
+	if n := hear(1); n != 3 {
+		t.Errorf("%d of 3 that the hub says are heard", n)
+	}
+	if err := (ownStore{own, 0}).Delete(px); err != nil {
+		t.Error(err)
+	}
+	if x, _ := own.Latest(); x == nil {
+		t.Error("a deletion in the hub before is heard")
+	}
+}

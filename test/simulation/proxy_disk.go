@@ -1,0 +1,111 @@
+package simulation
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+const stateDir = "state"
+
+// disk is a checkpoint.FS with one directory. A power failure loses data that was not synced.
+type disk struct {
+	h             *host
+	files, synced map[string]*inode
+}
+
+type inode struct{ data, synced []byte }
+
+func newDisk(h *host) *disk { return &disk{h, map[string]*inode{}, map[string]*inode{}} }
+
+// losePower reverts the directory to its last sync. Each file keeps a random part of the data that
+// was appended since its own.
+func (d *disk) losePower() {
+	d.files = maps.Clone(d.synced)
+	keep := d.h.w.n(3) // in halves
+	for _, f := range d.files {
+		if tail, appended := bytes.CutPrefix(f.data, f.synced); appended {
+			f.synced = append(f.synced, tail[:len(tail)*keep/2]...)
+		}
+		f.data = slices.Clone(f.synced)
+	}
+}
+
+// checkpoint returns the checkpoint that a new process would read, or nil.
+func (d *disk) checkpoint() *checkpoint.Checkpoint {
+	c, err := checkpoint.Read(d, stateDir, d.h.name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		d.h.w.broken("%s has an invalid checkpoint: %v", d.h.name, err)
+	}
+	return c
+}
+
+// serves reports whether the checkpoint contains a frontend.
+func (d *disk) serves(f lb.FrontendID) bool {
+	b := translate.New(translate.Options{ProxyPool: proxyPool})
+	if c := d.checkpoint(); c != nil {
+		for change := range c.Objects.All {
+			b.Set(change.Object)
+		}
+	}
+	return (&plane{program: b.Program()}).has(f)
+}
+
+func (d *disk) OpenFile(name string, flag int) (checkpoint.File, error) {
+	if flag&os.O_TRUNC != 0 {
+		d.files[name] = &inode{}
+	}
+	_, err := d.ReadFile(name)
+	return &openFile{inode: d.files[name], w: d.h.w}, err
+}
+
+func (d *disk) ReadFile(name string) ([]byte, error) {
+	if f := d.files[name]; f != nil {
+		return f.data, nil
+	}
+	return nil, fs.ErrNotExist
+}
+
+func (d *disk) Size(name string) (int64, error) {
+	data, err := d.ReadFile(name)
+	return int64(len(data)), err
+}
+
+func (d *disk) Rename(from, to string) error { d.files[to] = d.files[from]; return d.Remove(from) }
+func (d *disk) Remove(name string) error     { delete(d.files, name); return nil }
+func (d *disk) MkdirAll(string) error        { return nil }
+func (d *disk) SyncDir(string) error         { d.synced = maps.Clone(d.files); return nil }
+
+type openFile struct {
+	*inode
+	w      *World
+	offset int
+}
+
+func (f *openFile) Write(b []byte) (int, error) {
+	overwritten := copy(f.data[f.offset:], b)
+	f.data = append(f.data, b[overwritten:]...)
+	f.offset += len(b)
+	return len(b), nil
+}
+
+func (f *openFile) Sync() error {
+	if f.synced == nil || !f.w.has(FileNotSynced) {
+		f.synced = append(f.synced[:0], f.data...)
+	}
+	return nil
+}
+
+func (f *openFile) Close() error { return nil }
+
+// unreadableDisk injects CheckpointUnreadable.
+type unreadableDisk struct{ checkpoint.FS }
+
+func (unreadableDisk) ReadFile(string) ([]byte, error) { return nil, fs.ErrPermission }
