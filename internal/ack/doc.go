@@ -1,7 +1,6 @@
-// Package ack turns what proxies have said into what the manager may believe:
-// whether a LoadBalancer is Programmed, whether a member is removed, whether an
-// address is released. "Who may believe what" in docs/architecture.md has the rules. Absence of a word proves nothing.
+// Package ack evaluates the acknowledgements that proxies write to the hub. It decides whether a
+// LoadBalancer is Programmed, a target is removed, or an address is released. A missing report
+// never confirms a removal or a release.
 //
-// It is pure, but for Liveness, which remembers when renewals were seen; the
-// caller brings the time, of one monotonic clock.
+// Only Liveness keeps state. Its callers must pass times from a single monotonic clock.
 package ack

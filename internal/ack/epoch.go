@@ -1,7 +1,8 @@
 package ack
 
-// PresentEpoch is the hub's: the highest that any Tenant was told, or one more than the highest that a proxy had
-// adopted before its hub changed.
+// CurrentEpoch returns the hub's epoch, a counter that increases when the hub is restored or
+// replaced. It is the highest epoch recorded on any Tenant, raised if necessary to exceed the epoch
+// of every proxy that reports a hub change.
 func PresentEpoch(told []int64, proxies []*Proxy) int64 {
 	present := int64(0)
 	for _, e := range told {
@@ -16,8 +17,8 @@ func PresentEpoch(told []int64, proxies []*Proxy) int64 {
 	return raised
 }
 
-// AgentEpoch is the epoch in which a Tenant's agent has written all its objects again, where its Lease says lease: that
-// of another hub, which this one hasn't come to, is no word of its.
+// AgentEpoch returns the latest epoch in which a tenant's agent has rewritten all its objects. It
+// ignores a Lease whose epoch is ahead of the hub's, because that epoch belongs to another hub.
 func AgentEpoch(known, hub, lease int64) int64 {
 	if lease > hub {
 		return known

@@ -16,20 +16,20 @@ func TestEpochs(t *testing.T) {
 		proxies []*Proxy
 		want    int64
 	}{
-		"nothing ever happened":               {told: []int64{0, 0}, proxies: []*Proxy{serving("a")}},
-		"the hub changed":                     {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(0)), serving("b", changed(0))}, want: 1},
-		"told, and not adopted yet":           {told: []int64{0, 1}, proxies: []*Proxy{serving("a", changed(0))}, want: 1},
-		"adopted":                             {told: []int64{1, 1}, proxies: []*Proxy{serving("a", adopted(1))}, want: 1},
-		"it changed again":                    {told: []int64{1, 1}, proxies: []*Proxy{serving("a", changed(1))}, want: 2},
-		"to a copy that knew of no change":    {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(4))}, want: 5},
-		"one that is late raises nothing":     {told: []int64{3}, proxies: []*Proxy{serving("a", adopted(3)), serving("b", changed(1))}, want: 3},
-		"a silent one counts":                 {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), silent)}, want: 1},
-		"a fenced one doesn't":                {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), out)}},
-		"no Tenant yet":                       {proxies: []*Proxy{serving("a", changed(2))}, want: 3},
-		"who hasn't seen a change says least": {told: []int64{0}, proxies: []*Proxy{serving("a", adopted(7))}},
+		"no hub change":                         {told: []int64{0, 0}, proxies: []*Proxy{serving("a")}},
+		"the hub changed":                       {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(0)), serving("b", changed(0))}, want: 1},
+		"published but not adopted":             {told: []int64{0, 1}, proxies: []*Proxy{serving("a", changed(0))}, want: 1},
+		"adopted":                               {told: []int64{1, 1}, proxies: []*Proxy{serving("a", adopted(1))}, want: 1},
+		"second hub change":                     {told: []int64{1, 1}, proxies: []*Proxy{serving("a", changed(1))}, want: 2},
+		"restored from an older epoch":          {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(4))}, want: 5},
+		"lagging proxy is ignored":              {told: []int64{3}, proxies: []*Proxy{serving("a", adopted(3)), serving("b", changed(1))}, want: 3},
+		"unreachable proxy counts":              {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), silent)}, want: 1},
+		"fenced proxy is ignored":               {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), out)}},
+		"no Tenant yet":                         {proxies: []*Proxy{serving("a", changed(2))}, want: 3},
+		"proxy without a hub change is ignored": {told: []int64{0}, proxies: []*Proxy{serving("a", adopted(7))}},
 	} {
 		if got := PresentEpoch(c.told, c.proxies); got != c.want {
-			t.Errorf("%s: %d, want %d", name, got, c.want)
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
 	for _, c := range [][4]int64{{0, 1, 0, 0}, {0, 1, 1, 1}, {1, 2, 1, 1}, {2, 2, 1, 2}, {0, 1, 5, 0}} {
@@ -39,8 +39,8 @@ func TestEpochs(t *testing.T) {
 	}
 }
 
-// TestAnEpochIsRaisedOnce: once all Tenants are told, the same proxies raise it no further, and each that saw the change
-// has adopted less.
+// Once the Tenants record the new epoch, the same proxies must not raise it again. It must exceed
+// the epoch of every proxy that detected the hub change.
 func TestAnEpochIsRaisedOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var proxies []*Proxy
@@ -58,7 +58,7 @@ func TestAnEpochIsRaisedOnce(t *testing.T) {
 		}
 		for _, p := range proxies {
 			if p.HubChanged != "" && p.Epoch >= present {
-				t.Fatalf("a proxy saw a change with epoch %d, and the present one is %d", p.Epoch, present)
+				t.Fatalf("proxy detected a change in epoch %d, want less than the current epoch %d", p.Epoch, present)
 			}
 		}
 	})

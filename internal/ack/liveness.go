@@ -2,13 +2,13 @@ package ack
 
 import "time"
 
-// Silence is how long a Lease may go without a renewal that we saw until its proxy counts as silent.
+// LeaseTimeout is how long a proxy's Lease stays live after the last observed renewal.
 const Silence = 30 * time.Second
 
-// Liveness remembers when renewals of Leases were seen, by the watcher's own
-// clock. It is not safe for concurrent use.
+// Liveness tracks Lease renewals by the observer's clock, so clock skew does not matter. It is not
+// safe for concurrent use.
 type Liveness struct {
-	// Timeout is how long a renewal keeps a Lease live. The default is Silence.
+	// Timeout is how long a renewal keeps a Lease live. The default is LeaseTimeout.
 	Timeout time.Duration
 	leases  map[string]*sighting
 }
@@ -19,19 +19,19 @@ type sighting struct {
 	again   bool
 }
 
-// NewLiveness has seen nothing.
+// NewLiveness returns an empty Liveness with the default timeout.
 func NewLiveness() *Liveness { return &Liveness{Timeout: Silence, leases: map[string]*sighting{}} }
 
-// List notes a Lease of the watcher's first list. It counts as live as if it
-// had been renewed just now, but nobody saw it renewed.
+// ObserveInitial records a Lease from the initial list. The Lease is live for a full Timeout, but
+// Renewed returns false until it changes.
 func (l *Liveness) List(name, renewal string, now time.Time) {
 	if l.leases[name] == nil {
 		l.leases[name] = &sighting{renewal: renewal, seen: now}
 	}
 }
 
-// See notes a Lease as it was read at now; renewal is its renewTime, as a word.
-// A Lease that is new counts as renewed. It returns whether this was a renewal.
+// Observe records a Lease and reports whether it is new or was renewed. renewal is its renewTime,
+// which is treated as an opaque string.
 func (l *Liveness) See(name, renewal string, now time.Time) bool {
 	s := l.leases[name]
 	switch {
@@ -45,7 +45,7 @@ func (l *Liveness) See(name, renewal string, now time.Time) bool {
 	return true
 }
 
-// Postpone counts a Lease as renewed at now, because nobody could have seen it renewed.
+// Postpone restarts the timeout of a Lease. Call it when renewals could not be observed.
 func (l *Liveness) Postpone(name string, now time.Time) {
 	if s := l.leases[name]; s != nil {
 		s.seen = now
@@ -55,19 +55,19 @@ func (l *Liveness) Postpone(name string, now time.Time) {
 // Forget drops a Lease that was deleted.
 func (l *Liveness) Forget(name string) { delete(l.leases, name) }
 
-// Live says whether a renewal was seen within Timeout.
+// Live reports whether a renewal was observed within Timeout.
 func (l *Liveness) Live(name string, now time.Time) bool {
 	s := l.leases[name]
 	return s != nil && now.Sub(s.seen) < l.Timeout
 }
 
-// Renewed says whether a renewal was seen, beside the first list.
+// Renewed reports whether a renewal was observed after the initial list.
 func (l *Liveness) Renewed(name string) bool {
 	s := l.leases[name]
 	return s != nil && s.again
 }
 
-// LastSeen is when the last renewal was seen; the zero time: never.
+// LastSeen returns the time of the last observed renewal, or the zero time for an unknown Lease.
 func (l *Liveness) LastSeen(name string) time.Time {
 	if s := l.leases[name]; s != nil {
 		return s.seen
@@ -75,7 +75,7 @@ func (l *Liveness) LastSeen(name string) time.Time {
 	return time.Time{}
 }
 
-// NextSilence is the next time at which a Lease that is live at now stops being so; false: none is live.
+// NextExpiry returns the earliest time at which a live Lease expires. ok is false if none is live.
 func (l *Liveness) NextSilence(now time.Time) (next time.Time, ok bool) {
 	for name, s := range l.leases {
 		if end := s.seen.Add(l.Timeout); l.Live(name, now) && (!ok || end.Before(next)) {

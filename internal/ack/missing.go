@@ -5,20 +5,21 @@ import (
 	"time"
 )
 
-// MissingHold is how long an Address is kept for a LoadBalancer that is missing. A LoadBalancer that goes takes its
-// grant along, so one that is missing most often means a hub that was restored.
+// OrphanRetention is how long an Address is retained after its LoadBalancer disappears. Normal
+// deletion releases the address, so this usually means that the hub was restored from a backup.
 const MissingHold = 24 * time.Hour
 
-// Missing is what is noted of an Address's holders that the hub doesn't have.
+// Missing records the LoadBalancers that hold an Address but do not exist in the hub.
 type Missing struct {
-	// Holders, each as namespace/name.
+	// Holders lists the LoadBalancers as namespace/name.
 	Holders []string
-	// Until when the Address is kept for them, by the wall clock: people read and write it.
+	// Until is the end of the retention period. It is wall-clock time because operators can edit it.
 	Until time.Time
 }
 
-// JudgeMissing says what is to be noted where those holders are missing now, and whether their time is over. Who is
-// missing anew gets the whole time; what a person wrote stays otherwise.
+// EvaluateMissing updates the record with the holders that are missing now and reports whether the
+// retention period has expired. A newly missing holder restarts the period. Otherwise the recorded
+// deadline, which an operator may have edited, is kept.
 func JudgeMissing(noted Missing, holders []string, now time.Time) (next Missing, over bool) {
 	if len(holders) == 0 {
 		return Missing{}, false

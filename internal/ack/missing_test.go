@@ -15,18 +15,18 @@ func TestMissingHoldersAreWaitedFor(t *testing.T) {
 		want    Missing
 		over    bool
 	}{
-		"none is missing":             {},
-		"they are back":               {noted: Missing{[]string{"a/x"}, soon}},
-		"one is missing":              {missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, day}},
-		"still":                       {noted: Missing{[]string{"a/x"}, soon}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, soon}},
-		"long enough":                 {noted: Missing{[]string{"a/x"}, past}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, past}, over: true},
-		"another one as well":         {noted: Missing{[]string{"a/x"}, past}, missing: []string{"b/y", "a/x"}, want: Missing{[]string{"a/x", "b/y"}, day}},
-		"one of two is back":          {noted: Missing{[]string{"a/x", "b/y"}, soon}, missing: []string{"b/y"}, want: Missing{[]string{"b/y"}, soon}},
-		"what is noted can't be read": {noted: Missing{[]string{"a/x"}, time.Time{}}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, day}},
+		"none is missing":            {},
+		"holders reappear":           {noted: Missing{[]string{"a/x"}, soon}},
+		"one is missing":             {missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, day}},
+		"still":                      {noted: Missing{[]string{"a/x"}, soon}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, soon}},
+		"retention expired":          {noted: Missing{[]string{"a/x"}, past}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, past}, over: true},
+		"second holder goes missing": {noted: Missing{[]string{"a/x"}, past}, missing: []string{"b/y", "a/x"}, want: Missing{[]string{"a/x", "b/y"}, day}},
+		"one of two is back":         {noted: Missing{[]string{"a/x", "b/y"}, soon}, missing: []string{"b/y"}, want: Missing{[]string{"b/y"}, soon}},
+		"unparsable deadline":        {noted: Missing{[]string{"a/x"}, time.Time{}}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, day}},
 	} {
 		got, over := JudgeMissing(c.noted, c.missing, now)
 		if !slices.Equal(got.Holders, c.want.Holders) || !got.Until.Equal(c.want.Until) || over != c.over {
-			t.Errorf("%s: %+v, over %v", name, got, over)
+			t.Errorf("%s: got %+v, expired %v", name, got, over)
 		}
 	}
 }

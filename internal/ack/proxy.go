@@ -8,85 +8,92 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// Proxy is what is known of one proxy. It is shared and never changed.
+// Proxy is the observed state of one proxy. It is shared and must not be modified.
 type Proxy struct {
 	Name, Pool string
-	// Addresses are its host's own.
+	// Addresses are the IP addresses of the proxy's host.
 	Addresses []netip.Addr
-	// Boot of the process that speaks.
+	// InstanceID identifies the process that wrote the status.
 	Boot string
-	// Live: its Lease was seen renewed within Silence.
+	// Live is true if a Lease renewal was observed within LeaseTimeout.
 	Live bool
-	// Renewed: its Lease was seen renewed since the watcher's start, and the status that the Lease goes with is here.
+	// Renewed is true if the Lease was renewed after the observer started, and the Proxy status that
+	// the Lease refers to has been observed too.
 	Renewed bool
-	// Out: fenced, or Left. It cannot serve.
+	// OutOfService is true if the proxy is fenced or decommissioned.
 	Out bool
-	// OnMachine: it names the Machine that it runs on.
+	// OnMachine is true if the Proxy has spec.machineRef.
 	OnMachine bool
-	// Reported: its first full apply is done, and the process that said so renews the Lease.
+	// Reported is true if the process that renews the Lease has applied its first full configuration.
 	Reported bool
-	// Passing: it isn't Reported because another process renews the Lease than the one that reported. One of them is
-	// old news; which, is known in a moment.
+	// Restarting is true if Reported is false only because different processes wrote the Lease and
+	// the status. One of the two is stale and will be updated shortly.
 	Passing bool
-	// Through what it has applied, but for its exceptions.
+	// Applied holds the resource versions that the proxy has applied, apart from the failures listed
+	// in Reports.
 	Through Vector
-	// Settled: the reports known here are as new as the ones that it has written.
+	// ReportsCurrent is true if Reports includes the latest ProxyReports that the proxy wrote.
 	Settled bool
-	// HubChanged is why the hub isn't the one that the proxy knew, a condition's reason; empty: it is. Then Through says how
-	// far it follows the new one: not at all, while it is Frozen.
+	// HubChanged is the condition reason if the proxy detected a restored or replaced hub, and empty
+	// otherwise. Applied then refers to the new hub, and is empty while the proxy is frozen.
 	HubChanged string
-	// Epoch of the hub that it adopted last; Thawed is that in which it followed the hub again which had changed under it, 0: never.
+	// Epoch is the hub epoch that the proxy last adopted. ResyncedEpoch is the epoch in which it last
+	// resynchronized after a hub change, or 0 if it never has.
 	Epoch, Thawed int64
-	// Held are the namespaces whose report it could not write.
+	// UnconfirmedNamespaces lists the namespaces whose ProxyReport the proxy failed to write.
 	Held []string
-	// Reports of its present boot by namespace; a namespace without exceptions has none.
+	// Reports holds the ProxyReports of the current process by namespace. A namespace with nothing to
+	// report has no entry.
 	Reports map[string]*v1alpha1.ProxyReport
 }
 
-// Problem is why a port isn't served, by one or more proxies.
+// Problem is a rejected port or an ignored field, as reported by one or more proxies.
 type Problem struct {
-	// Protocol and Port; Port 0: all of the LoadBalancer.
+	// Protocol and Port identify the port. Port is 0 if the whole LoadBalancer is affected.
 	Protocol string
 	Port     int32
-	// Field of the LoadBalancer, or of its class.
+	// Field is the path of a field of the LoadBalancer or its class.
 	Field   string
 	Reason  string
 	Message string
 }
 
-// Programmed is the answer to: does every live proxy serve this LoadBalancer as it stands now?
+// Programmed describes which proxies have applied the current version of a LoadBalancer.
 type Programmed struct {
-	// Serving are the proxies that have applied it, exceptions or not.
+	// Serving lists the proxies that have applied it, with or without problems.
 	Serving []string
-	// Waiting are the live proxies that have not said so, with what is missing.
+	// Waiting lists the live proxies that have not acknowledged it.
 	Waiting []Waiting
-	// Starting are live proxies that have applied nothing yet. They hold up nobody.
+	// Starting lists the live proxies that have not applied any configuration. They do not block
+	// Done.
 	Starting []string
-	// Silent are proxies that are not live. They hold up nobody.
+	// Unreachable lists the proxies whose Lease has expired. They do not block Done.
 	Silent []string
-	// Problems that the Serving report, each once.
+	// Problems lists the rejections that proxies report, without duplicates.
 	Problems []Problem
-	// Without is what the Serving can't do and serve without, each once.
+	// Degraded lists the ignored fields and traffic failures that proxies report, without duplicates.
 	Without []Problem
 }
 
-// Waiting is a proxy that has not said what was asked for, and why it isn't taken for granted.
+// Waiting names a proxy whose acknowledgement is outstanding, and the reason.
 type Waiting struct {
 	Proxy, Why string
-	// Silent: it isn't live.
+	// Unreachable is true if the proxy's Lease has expired.
 	Silent bool
 }
 
-// Done says that there is a live proxy, and that none is waited for.
+// Done reports whether at least one proxy serves the LoadBalancer and no acknowledgement is
+// outstanding.
 func (p *Programmed) Done() bool { return len(p.Waiting) == 0 && len(p.Serving) > 0 }
 
-// Equal says whether both say the same.
+// Equal reports whether p and o have the same contents.
 func (p *Programmed) Equal(o *Programmed) bool {
 	return slices.Equal(p.Serving, o.Serving) && slices.Equal(p.Waiting, o.Waiting) && slices.Equal(p.Starting, o.Starting) &&
 		slices.Equal(p.Silent, o.Silent) && slices.Equal(p.Problems, o.Problems) && slices.Equal(p.Without, o.Without)
 }
 
-// JudgeProgrammed asks the proxies of one pool, sorted by name, for a LoadBalancer whose present content is need.
+// EvaluateProgrammed determines which proxies have applied a LoadBalancer at the resource versions
+// in need. proxies must belong to one pool and be sorted by name.
 func JudgeProgrammed(namespace, name string, need Vector, proxies []*Proxy) Programmed {
 	var out Programmed
 	for _, p := range proxies {
@@ -98,7 +105,7 @@ func JudgeProgrammed(namespace, name string, need Vector, proxies []*Proxy) Prog
 			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Why: p.lacks(namespace, need)})
 			out.problems(p, namespace, name, need)
 		case p.Passing:
-			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Why: "was restarted, and its new process has yet to be heard of"})
+			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Why: "has restarted and has not reported its status yet"})
 		case !p.Reported:
 			out.Starting = append(out.Starting, p.Name)
 		default:
@@ -113,7 +120,8 @@ func JudgeProgrammed(namespace, name string, need Vector, proxies []*Proxy) Prog
 	return out
 }
 
-// Refuses is what the proxy refuses of a LoadBalancer whose present content is need; known: it is live and has applied just that.
+// Rejections returns the parts of a LoadBalancer that the proxy rejects. known is false unless the
+// proxy is live and has acknowledged the resource versions in need.
 func (p *Proxy) Refuses(namespace, name string, need Vector) (refused []Problem, known bool) {
 	if p.Out || !p.Live || p.Passing || !p.Reported || p.lacks(namespace, need) != "" {
 		return nil, false
@@ -124,7 +132,8 @@ func (p *Proxy) Refuses(namespace, name string, need Vector) (refused []Problem,
 	return refused, true
 }
 
-// problems adds what a proxy reports of a LoadBalancer, where that is a whole word on need.
+// addProblems adds the problems that a proxy reports for a LoadBalancer, if its report covers the
+// resource versions in need.
 func (p *Programmed) problems(of *Proxy, namespace, name string, need Vector) {
 	r := of.Reports[namespace]
 	if r != nil && of.reaches(namespace, need) == "" {
@@ -136,43 +145,46 @@ func (p *Programmed) problems(of *Proxy, namespace, name string, need Vector) {
 	}
 }
 
-// lacks says why the proxy isn't known to serve a namespace as need has it; empty: it is.
+// pendingReason explains why the proxy has not acknowledged the versions in need for a namespace.
+// It returns "" if it has.
 func (p *Proxy) lacks(namespace string, need Vector) string {
 	switch {
 	case p.Frozen():
-		return "serves on what it had, for the hub has changed"
+		return "is serving its last known configuration because the hub was restored or replaced"
 	case !p.Renewed:
-		return "has yet to be heard of by this manager"
+		return "has not renewed its Lease since the manager started"
 	}
 	return p.reaches(namespace, need)
 }
 
-// reaches says why what the proxy says of a namespace isn't a whole word on need; empty: it is.
+// incompleteReason explains why the proxy's report for a namespace does not fully cover the
+// versions in need. It returns "" if it does.
 func (p *Proxy) reaches(namespace string, need Vector) string {
 	if why := p.unproven(namespace); why != "" {
 		return why
 	}
 	switch r := p.Reports[namespace]; {
 	case r != nil && r.Truncated:
-		return "has more exceptions in this namespace than it can report"
+		return "has too many problems in this namespace to report them all"
 	case !p.Through.Reaches(need):
-		return "has not applied it yet"
+		return "has not applied the change yet"
 	}
 	return ""
 }
 
-// unproven says why the proxy's word on a namespace proves nothing; empty: it counts.
+// staleReason explains why the proxy's report for a namespace may be out of date. It returns "" if
+// the report is current.
 func (p *Proxy) unproven(namespace string) string {
 	switch {
 	case slices.Contains(p.Held, namespace):
-		return "could not write its report of this namespace"
+		return "failed to write its report for this namespace"
 	case !p.Settled:
-		return "has written reports that have not arrived here yet"
+		return "has written reports that the manager has not received yet"
 	}
 	return ""
 }
 
-// appendProblems adds those of a LoadBalancer that are not there yet.
+// appendProblems appends the reported problems of the named LoadBalancer, skipping duplicates.
 func appendProblems(have []Problem, reported []v1alpha1.RefusedFrontend, name string) []Problem {
 	for _, f := range reported {
 		if f.LoadBalancer != name {
@@ -189,7 +201,7 @@ func appendProblems(have []Problem, reported []v1alpha1.RefusedFrontend, name st
 	return have
 }
 
-// Names lists who is waited for, at most three by name.
+// FormatWaiting formats up to three proxies with their reasons, and counts the rest.
 func Names(waiting []Waiting) string {
 	var names []string
 	for _, w := range waiting {

@@ -6,20 +6,21 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// Release is an address that somebody else may have once every proxy has let go of it.
+// Release identifies an Address that can be reused once every proxy has stopped serving it.
 type Release struct {
 	Name, UID string
-	// Version at which it became Releasing.
+	// Version is the resource version at which the Address entered the Releasing phase.
 	Version Version
-	// Namespaces of its holders that can hold a report: it is listed there. Without any, what a proxy
-	// has applied is its whole word.
+	// Namespaces lists the holders' namespaces in which a ProxyReport must confirm the release. If it
+	// is empty, the proxy's applied resource version is sufficient.
 	Namespaces []string
-	// IgnoreSilent takes a silent proxy for gone: onSilentProxy Release.
+	// IgnoreUnreachable skips proxies whose Lease has expired (unreachableProxyPolicy: Release).
 	IgnoreSilent bool
 }
 
-// JudgeReleased says which proxies of the pool, sorted by name, still stand against it; none: it is released.
-// Every proxy counts from the creation of its Proxy until it is fenced or Left, live or not.
+// PendingRelease returns the proxies that have not confirmed the release of an address, in the
+// given order. By default even an unreachable proxy must confirm, unless it is fenced or
+// decommissioned.
 func JudgeReleased(a Release, proxies []*Proxy) []Waiting {
 	var out []Waiting
 	for _, p := range proxies {
@@ -38,9 +39,9 @@ func (p *Proxy) holds(a Release) string {
 	case !p.Reported:
 		return p.mute()
 	case p.Frozen():
-		return "serves on what it had, for the hub has changed"
+		return "is serving its last known configuration because the hub was restored or replaced"
 	case p.Unheard():
-		return "has yet to be heard of by this manager"
+		return "has not renewed its Lease since the manager started"
 	case p.Through[Addresses] < a.Version:
 		return "has not applied the release yet"
 	}
@@ -48,7 +49,7 @@ func (p *Proxy) holds(a Release) string {
 		if why := p.unproven(namespace); why != "" {
 			return why
 		}
-		// An entry is a positive word: it counts in a truncated report as well.
+		// An explicit entry is valid even if the report is truncated.
 		state := v1alpha1.ReportedState("")
 		var open int64
 		if r := p.Reports[namespace]; r != nil {
@@ -61,21 +62,21 @@ func (p *Proxy) holds(a Release) string {
 		case open > 0:
 			return "has open connections"
 		default:
-			return "has not reported it gone yet"
+			return "has not confirmed the removal yet"
 		}
 	}
 	return ""
 }
 
-// Removal is a member that must get no traffic any more.
+// Removal identifies a target that must stop receiving traffic.
 type Removal struct {
 	Namespace                    string
 	GroupUID, TargetUID, Address string
-	// Version of the TargetGroup that drains it, or has it no more.
+	// Version is the resource version of the TargetGroup that first drains or omits the target.
 	Version Version
 }
 
-// JudgeRemoved says which proxies still stand against a member's removal; none: it is removed.
+// PendingRemoval returns the proxies that have not confirmed the removal of a target.
 func JudgeRemoved(m Removal, proxies []*Proxy) []Waiting {
 	var out []Waiting
 	for _, p := range proxies {
@@ -94,10 +95,10 @@ func (p *Proxy) keeps(m Removal) string {
 		return p.mute()
 	}
 	if p.Unheard() {
-		return "has yet to be heard of by this manager"
+		return "has not renewed its Lease since the manager started"
 	}
 	if p.Through[TargetGroups] < m.Version {
-		return "has not applied it yet"
+		return "has not applied the change yet"
 	}
 	if why := p.unproven(m.Namespace); why != "" {
 		return why
@@ -117,16 +118,16 @@ func (p *Proxy) keeps(m Removal) string {
 		}
 	}
 	if !gone {
-		return "has not reported it gone yet"
+		return "has not confirmed the removal yet"
 	}
 	return ""
 }
 
-// mute says why one that hasn't Reported is waited for, and what to do about one that nobody ever ran: it may be somebody's who
-// serves from his file and can't say so, and only a person knows.
+// unreportedReason explains the wait for a proxy that has not reported. A proxy that never
+// contacted the hub may still be serving from its checkpoint, so only an operator can rule it out.
 func (p *Proxy) mute() string {
 	if p.Boot == "" {
-		return "has never run in this hub (start it, set spec.fenced on it, or delete its Proxy)"
+		return "has never connected to this hub (start it, or fence or delete its Proxy object)"
 	}
 	return "has not reported yet"
 }

@@ -29,35 +29,36 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
-// DefaultClassPrefix stands before the class in a Service's spec.loadBalancerClass.
+// DefaultClassPrefix precedes the class name in a Service's spec.loadBalancerClass.
 const DefaultClassPrefix = "fairlead.dev"
 
-// AgentOptions are what `fairlead agent` is told.
+// AgentOptions configures `fairlead agent`.
 type AgentOptions struct {
-	// Kubeconfig and Context reach the tenant's cluster, the Hub ones the hub.
+	// Kubeconfig and Context select the tenant cluster. HubKubeconfig and HubContext select the hub.
 	Kubeconfig, Context       string
 	HubKubeconfig, HubContext string
-	// HubNamespace is the tenant's in the hub. Default: the hub kubeconfig's context's, else the Tenant's name.
+	// HubNamespace is the tenant's namespace in the hub. It defaults to the namespace of the hub
+	// kubeconfig's context, and then to Tenant.
 	HubNamespace string
-	// Tenant is its name in the hub. Default: HubNamespace.
+	// Tenant is the name of the Tenant object in the hub. It defaults to HubNamespace.
 	Tenant string
 	Filter service.Filter
-	// Management has LoadBalancers over Machines mirrored to the hub, and follows these Machines.
+	// Management mirrors LoadBalancers that target Cluster API Machines to the hub and keeps their
+	// targets in sync.
 	Management bool
 	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
 	PollInterval time.Duration
-	// Metrics are shown to those whom the tenant's cluster knows.
+	// Metrics configures the metrics endpoint. The tenant cluster authorizes its clients.
 	Metrics MetricsOptions
-	// HealthAddress serves /healthz and /readyz alone; empty: nothing.
+	// HealthAddress is an optional listen address that serves only /healthz and /readyz.
 	HealthAddress  string
 	LeaderElection LeaderElection
 	Logger         *slog.Logger
 }
 
-// errNoHubNamespace says what to do.
-var errNoHubNamespace = errors.New("which namespace of the hub is this cluster's? Set --hub-namespace, or --tenant, or the namespace of the hub kubeconfig's context")
+var errNoHubNamespace = errors.New("cannot determine this cluster's namespace in the hub; set --hub-namespace or --tenant, or set a namespace in the hub kubeconfig's context")
 
-// RunAgent runs until ctx ends.
+// RunAgent runs the agent until ctx is canceled.
 func RunAgent(ctx context.Context, o AgentOptions) error {
 	tenant, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
@@ -73,7 +74,8 @@ func RunAgent(ctx context.Context, o AgentOptions) error {
 	return RunAgentWith(ctx, tenant, hub, o)
 }
 
-// hubNames fills in what isn't told. client-go says "default" where a kubeconfig names no namespace.
+// hubNames defaults the hub namespace and the tenant name. It ignores a context namespace of
+// "default", which client-go returns when the kubeconfig sets none.
 func hubNames(namespace, tenant, fromContext string) (string, string, error) {
 	if namespace == "" && fromContext != "default" {
 		namespace = fromContext
@@ -90,7 +92,8 @@ func hubNames(namespace, tenant, fromContext string) (string, string, error) {
 	return namespace, tenant, nil
 }
 
-// RunAgentWith is RunAgent with client configurations; HubNamespace and Tenant are set.
+// RunAgentWith is like RunAgent but takes client configurations. o.HubNamespace and o.Tenant must
+// be set.
 func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions) error {
 	klog.SetSlogLogger(o.Logger)
 	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
@@ -100,7 +103,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		return fmt.Errorf("naming this agent: %w", err)
+		return fmt.Errorf("getting the hostname: %w", err)
 	}
 	options := agent.Options{
 		Tenant: tenant, Hub: hub, HubNamespace: o.HubNamespace, TenantName: o.Tenant,
@@ -128,12 +131,13 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	return nil
 }
 
-// members follow Machines and Clusters in a management cluster whose hub is another one.
+// capiSetup returns a function that adds the Cluster API controllers to an agent in a management
+// cluster with a remote hub.
 func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) machine.Members {
 	return func(mgr manager.Manager, hub machine.Hub) (func(types.NamespacedName), error) {
 		watcher, err := client.NewWithWatch(apiretry.Config(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
 		if err != nil {
-			return nil, fmt.Errorf("making the management cluster's client: %w", err)
+			return nil, fmt.Errorf("creating the management cluster client: %w", err)
 		}
 		m := &setup.Manager{Manager: mgr, Logger: o.Logger, Client: mgr.GetClient(), Watcher: watcher, Component: "fairlead-agent", Poll: o.PollInterval}
 		return capicontroller.SetupRemote(m, hub, metrics)
@@ -156,12 +160,12 @@ func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface
 	if err != nil {
 		return nil, err
 	}
-	o.Logger.Info("agent starts", "hubNamespace", o.HubNamespace, "tenant", o.Tenant, "classPrefix", o.Filter.ClassPrefix, "unclassed", o.Filter.Unclassed)
+	o.Logger.Info("starting agent", "hubNamespace", o.HubNamespace, "tenant", o.Tenant, "classPrefix", o.Filter.ClassPrefix, "unclassed", o.Filter.Unclassed)
 	return newLife(mgr, registry, complete)
 }
 
-// AgentLeave takes what the agent wrote out of the Services of a cluster whose Tenant is gone for good. Of o it reads how
-// the tenant's cluster is reached, the Filter and the Logger.
+// CleanupAgent removes everything that the agent wrote to a cluster's Services. Use it after the
+// Tenant is permanently deleted. It reads only Kubeconfig, Context, Filter and Logger from o.
 func AgentLeave(ctx context.Context, o AgentOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
@@ -173,12 +177,12 @@ func AgentLeave(ctx context.Context, o AgentOptions) error {
 	}
 	tenant, err := client.New(cfg, client.Options{Scheme: scheme})
 	if err != nil {
-		return fmt.Errorf("making the cluster's client: %w", err)
+		return fmt.Errorf("creating the cluster client: %w", err)
 	}
 	left, err := service.Leave(ctx, tenant, o.Filter, o.Logger)
-	o.Logger.Info("the agent's word is taken out of Services", "services", left)
+	o.Logger.Info("cleaned up Services", "services", left)
 	if err != nil {
-		return fmt.Errorf("not all Services are let go, run it again: %w", err)
+		return fmt.Errorf("failed to clean up some Services; run the command again: %w", err)
 	}
 	return nil
 }

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// An agent that waits for its hub isn't ready. A budget would let nobody drain the node of the other one as long as the hub is away.
+// An agent is not ready while it waits for the hub, so a PodDisruptionBudget would block node
+// drains during a hub outage.
 func TestAHubsOutageBlocksNoDrainOfATenantsNodes(t *testing.T) {
 	files, err := filepath.Glob("../../config/agent/*.yaml")
 	if err != nil || len(files) == 0 {
@@ -29,7 +30,7 @@ func TestHubNames(t *testing.T) {
 		{"", "", "prod-eu", "prod-eu", "prod-eu"},
 		{"", "eu", "prod-eu", "prod-eu", "eu"},
 		{"ns", "", "prod-eu", "ns", "ns"},
-		{"", "eu", "default", "eu", "eu"}, // client-go's word for none
+		{"", "eu", "default", "eu", "eu"}, // client-go returns "default" if no namespace is set
 		{"default", "", "default", "default", "default"},
 	} {
 		namespace, tenant, err := hubNames(c.namespace, c.tenant, c.fromContext)
@@ -38,6 +39,6 @@ func TestHubNames(t *testing.T) {
 		}
 	}
 	if _, _, err := hubNames("", "", "default"); err == nil {
-		t.Error("without a namespace it goes on")
+		t.Error("got no error without a namespace, want one")
 	}
 }

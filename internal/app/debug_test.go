@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// The process before this one has the address until its last connection has ended.
+// After a hot restart, the old process holds the address until its last connection closes.
 func TestProfilesAreServedOnceTheAddressIsFree(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,7 +29,7 @@ func TestProfilesAreServedOnceTheAddressIsFree(t *testing.T) {
 		}
 		defer res.Body.Close()
 		if res.StatusCode != http.StatusOK {
-			return fmt.Errorf("it answers %s", res.Status)
+			return fmt.Errorf("got status %s, want 200", res.Status)
 		}
 		return nil
 	})

@@ -1,4 +1,3 @@
-// Package app turns options into running processes: one composition root for
-// each subcommand, and registry.go, the one place that names all
-// implementations of the seams.
+// Package app assembles and runs the manager, agent and proxy processes. registry.go lists the
+// available data planes.
 package app

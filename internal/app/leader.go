@@ -15,15 +15,16 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// leaderLock is the leaders' Lease in the system namespace, which says the leader's version. It writes no events.
+// leaderLock returns a leader election lock on a Lease in the system namespace. The lock records
+// the leader's Fairlead version and emits no events.
 func leaderLock(cfg *rest.Config, name string) (resourcelock.Interface, error) {
 	c, err := coordinationclient.NewForConfig(rest.AddUserAgent(rest.CopyConfig(cfg), "leader-election"))
 	if err != nil {
-		return nil, fmt.Errorf("making a client for leader election: %w", err)
+		return nil, fmt.Errorf("creating the leader election client: %w", err)
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		return nil, fmt.Errorf("naming this process: %w", err)
+		return nil, fmt.Errorf("getting the hostname: %w", err)
 	}
 	return &resourcelock.LeaseLock{
 		LeaseMeta:  metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name},
@@ -32,7 +33,7 @@ func leaderLock(cfg *rest.Config, name string) (resourcelock.Interface, error) {
 	}, nil
 }
 
-// versioned writes this build's version on each Lease that it writes, at no write more: whoever leads renews anyway.
+// versionedClient adds the Fairlead version as an annotation to every Lease that it writes.
 type versioned struct {
 	coordinationclient.LeasesGetter
 }

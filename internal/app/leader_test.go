@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// oneLease keeps the Lease that was written last.
+// fakeLeases is a Lease client that stores the last Lease written.
 type oneLease struct {
 	coordinationclient.LeaseInterface
 	is *coordinationv1.Lease
@@ -33,7 +33,7 @@ func (l *oneLease) Update(_ context.Context, x *coordinationv1.Lease, _ metav1.U
 	return l.Create(context.Background(), x, metav1.CreateOptions{})
 }
 
-// The leaders' Lease says the version of who wrote it last, and keeps what else is there.
+// The Lease records the version of its last writer and keeps other annotations.
 func TestTheLeadersLeaseSaysItsVersion(t *testing.T) {
 	stored := &oneLease{}
 	lock := &resourcelock.LeaseLock{Client: versioned{stored}}

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 )
 
-// LogOptions choose how a process logs.
+// LogOptions configures logging.
 type LogOptions struct {
 	// Format is text or json.
 	Format string
@@ -14,7 +14,7 @@ type LogOptions struct {
 	Level string
 }
 
-// NewLogger writes to w as the options say.
+// NewLogger returns a logger that writes to w.
 func NewLogger(w io.Writer, o LogOptions) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(o.Level)); err != nil {

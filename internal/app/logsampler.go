@@ -31,7 +31,7 @@ func (s logSampler) Handle(ctx context.Context, r slog.Record) error {
 			return nil
 		}
 		r = r.Clone()
-		r.AddAttrs(slog.Int64("leftOut", s.dropped.Swap(0)))
+		r.AddAttrs(slog.Int64("suppressed", s.dropped.Swap(0)))
 	}
 	return s.Handler.Handle(ctx, r)
 }

@@ -40,20 +40,20 @@ import (
 // ManagerLease is the Lease in the system namespace that the leading manager holds.
 const ManagerLease = v1alpha1.ManagerLease
 
-// ManagerOptions are what `fairlead manager` is told.
+// ManagerOptions configures `fairlead manager`.
 type ManagerOptions struct {
 	Kubeconfig, Context string
 	Metrics             MetricsOptions
-	// HealthAddress serves /healthz and /readyz alone; empty: nothing.
+	// HealthAddress is an optional listen address that serves only /healthz and /readyz.
 	HealthAddress  string
 	LeaderElection LeaderElection
-	// Controllers to run; empty: all.
+	// Controllers lists the controllers to run. If it is empty, all of them run.
 	Controllers []string
 	Intervals   hubmanager.Intervals
 	Logger      *slog.Logger
 }
 
-// RunManager runs until ctx ends.
+// RunManager runs the manager until ctx is canceled.
 func RunManager(ctx context.Context, o ManagerOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "manager")
 	if err != nil {
@@ -112,20 +112,20 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 	patient.Wrap(func(next http.RoundTripper) http.RoundTripper { return leader.Transport(guard, next) })
 	mgr, err = ctrl.NewManager(patient, options)
 	if err != nil {
-		return nil, fmt.Errorf("making the manager: %w", err)
+		return nil, fmt.Errorf("creating the manager: %w", err)
 	}
 	if err := guard.Meet(ctx); err != nil {
 		return nil, err
 	}
 	watcher, err := client.NewWithWatch(patient, client.Options{Scheme: scheme})
 	if err != nil {
-		return nil, fmt.Errorf("making a client: %w", err)
+		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
 	registry := prometheus.NewRegistry()
 	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, Guard: guard, Intervals: o.Intervals}); err != nil {
 		return nil, err
 	}
-	o.Logger.Info("manager starts", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)
+	o.Logger.Info("starting manager", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)
 	l, err := newLife(mgr, registry, nil)
 	if err != nil {
 		return nil, err
@@ -148,16 +148,17 @@ func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 	return string(n.UID), nil
 }
 
-// managerCache holds what the controllers read, and no more of kinds that others fill.
+// managerCache returns cache options that keep only the objects and fields that the controllers
+// read.
 func managerCache() cache.Options {
 	made, err := labels.NewRequirement(v1alpha1.LabelTenant, selection.Exists, nil)
 	if err != nil {
-		panic(fmt.Sprintf("the label %s is none: %v", v1alpha1.LabelTenant, err)) // a constant
+		panic(fmt.Sprintf("invalid label constant %s: %v", v1alpha1.LabelTenant, err))
 	}
 	ours := cache.ByObject{Label: labels.NewSelector().Add(*made)}
 	madeFor, err := labels.NewRequirement(v1alpha1.LabelFor, selection.Exists, nil)
 	if err != nil {
-		panic(fmt.Sprintf("the label %s is none: %v", v1alpha1.LabelFor, err)) // a constant
+		panic(fmt.Sprintf("invalid label constant %s: %v", v1alpha1.LabelFor, err))
 	}
 	served := cache.ByObject{Label: labels.NewSelector().Add(*madeFor)}
 	return cache.Options{
@@ -180,8 +181,8 @@ func managerCache() cache.Options {
 	}
 }
 
-// trimmedNode leaves out what nobody here reads of Nodes, which are most of them: images, conditions, who wrote what. The manager writes
-// single annotations of theirs.
+// trimNode drops unused fields, such as images, from cached Nodes to save memory. This is safe
+// because the manager only patches individual Node annotations.
 func trimmedNode(in any) (any, error) {
 	if n, ok := in.(*corev1.Node); ok {
 		return machines.Trim(n), nil
@@ -189,8 +190,9 @@ func trimmedNode(in any) (any, error) {
 	return in, nil
 }
 
-// withoutAnnotations leaves out what nobody here reads of TargetGroups, which may be most of them: tenants write it. What is
-// read is whether the group takes no new connections. The manager writes their status, and of those that it made single fields.
+// trimTargetGroup drops all annotations except the disabled marker from cached TargetGroups,
+// because tenants control their size. This is safe because the manager writes only the status and
+// individual fields.
 func withoutAnnotations(in any) (any, error) {
 	out, err := cache.TransformStripManagedFields()(in)
 	if g, ok := out.(*v1alpha1.TargetGroup); ok && len(g.Annotations) > 0 {

@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// Tenants write TargetGroups by the thousand, each with as many annotations as the API server lets them: none of that stays
-// in the manager's memory but that the group takes no new connections.
+// Tenants can create thousands of TargetGroups with large annotations. The cache must keep only the
+// key of the disabled annotation.
 func TestManagersKeepNoAnnotationsOfTargetGroups(t *testing.T) {
 	much := strings.Repeat("x", 100_000)
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{
@@ -35,14 +35,14 @@ func TestManagersKeepNoAnnotationsOfTargetGroups(t *testing.T) {
 		t.Fatal(err)
 	}
 	if kept := slices.Collect(maps.Keys(g.Annotations)); !slices.Equal(kept, []string{clusterv1.DisabledAnnotation}) || len(g.Annotations[kept[0]]) > 0 {
-		t.Errorf("it keeps %q", kept)
+		t.Errorf("got annotations %q, want only an empty disabled annotation", kept)
 	}
 	if len(g.ManagedFields) > 0 || g.Labels["app"] != "web" {
-		t.Errorf("it keeps %v, and of labels %v", g.ManagedFields, g.Labels)
+		t.Errorf("got managed fields %v and labels %v, want only labels", g.ManagedFields, g.Labels)
 	}
 	plain := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"example.com/other": much}}}
 	if _, err := transform(plain); err != nil || len(plain.Annotations) > 0 {
-		t.Errorf("it keeps %d annotations, %v", len(plain.Annotations), err)
+		t.Errorf("got %d annotations and error %v, want none", len(plain.Annotations), err)
 	}
 }
 

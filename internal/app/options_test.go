@@ -20,7 +20,7 @@ func TestAProxysNameIsThatOfAnObjectAndOfAFile(t *testing.T) {
 	}
 }
 
-// A proxy starts with whatever it was given before these addresses were for more than people, and says what it can't use.
+// An invalid --address logs a warning and does not prevent the proxy from starting.
 func TestAnAddressThatIsNoHostsIsLeftOut(t *testing.T) {
 	at := netip.MustParseAddr
 	var many []string
@@ -36,14 +36,14 @@ func TestAnAddressThatIsNoHostsIsLeftOut(t *testing.T) {
 		want  []netip.Addr
 		says  string
 	}{
-		"addresses":           {[]string{"192.0.2.20", "fd00::20", "::ffff:192.0.2.20"}, []netip.Addr{at("192.0.2.20"), at("fd00::20")}, ""},
-		"a host's name":       {[]string{"edge-1.example.net", "192.0.2.20"}, []netip.Addr{at("192.0.2.20")}, "edge-1.example.net"},
-		"a range":             {[]string{"192.0.2.0/24"}, nil, "192.0.2.0/24"},
-		"one with a zone":     {[]string{"fe80::1%eth0"}, nil, "fe80::1%eth0"},
-		"the unspecified":     {[]string{"0.0.0.0"}, nil, "0.0.0.0"},
-		"a group's":           {[]string{"224.0.0.1"}, nil, "224.0.0.1"},
-		"nothing":             {[]string{""}, nil, ""},
-		"more than a Proxy's": {many, first, "192.0.2.17"},
+		"addresses":       {[]string{"192.0.2.20", "fd00::20", "::ffff:192.0.2.20"}, []netip.Addr{at("192.0.2.20"), at("fd00::20")}, ""},
+		"hostname":        {[]string{"edge-1.example.net", "192.0.2.20"}, []netip.Addr{at("192.0.2.20")}, "edge-1.example.net"},
+		"a range":         {[]string{"192.0.2.0/24"}, nil, "192.0.2.0/24"},
+		"one with a zone": {[]string{"fe80::1%eth0"}, nil, "fe80::1%eth0"},
+		"unspecified":     {[]string{"0.0.0.0"}, nil, "0.0.0.0"},
+		"multicast":       {[]string{"224.0.0.1"}, nil, "224.0.0.1"},
+		"nothing":         {[]string{""}, nil, ""},
+		"too many":        {many, first, "192.0.2.17"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			log := &bytes.Buffer{}
@@ -51,7 +51,7 @@ func TestAnAddressThatIsNoHostsIsLeftOut(t *testing.T) {
 				t.Errorf("%v, want %v", got, c.want)
 			}
 			if said := log.String(); c.says == "" && said != "" || !strings.Contains(said, c.says) || c.says != "" && !strings.Contains(said, "level=WARN") {
-				t.Errorf("said %q", said)
+				t.Errorf("unexpected log output %q", said)
 			}
 		})
 	}

@@ -26,7 +26,7 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// ProxyOptions are what `fairlead proxy` is told.
+// ProxyOptions configures `fairlead proxy`.
 type ProxyOptions struct {
 	Kubeconfig, Context string
 	Name, Pool, Zone    string
@@ -35,14 +35,14 @@ type ProxyOptions struct {
 	BindAs              []string
 	ConnectAttempts     int
 	StateDir            string
-	// Metrics are shown to those whom the hub knows.
+	// Metrics configures the metrics endpoint. The hub authorizes its clients.
 	Metrics         MetricsOptions
 	ShutdownTimeout time.Duration
 	HandoverTimeout time.Duration
 	Logger          *slog.Logger
 }
 
-// RunProxy serves until ctx ends.
+// RunProxy runs a proxy until ctx is canceled.
 func RunProxy(ctx context.Context, o ProxyOptions) error {
 	log := o.Logger
 	klog.SetSlogLogger(log)
@@ -60,7 +60,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		return err
 	}
 	hub, err := watch.NewClient(cfg, scheme, o.Name, func(resource string, err error) {
-		log.Info("watch of the hub broke; it is tried again", "resource", resource, "err", err)
+		log.Info("hub watch failed; retrying", "resource", resource, "err", err)
 	})
 	if err != nil {
 		return err
@@ -99,27 +99,28 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 			case d.Err != nil:
 				return d.Err.Error()
 			case d.Checked.IsZero():
-				return "found so before; this check has no result yet"
+				return "previously unhealthy; waiting for the first result of this health check"
 			}
 			return ""
 		},
 		StateDir: o.StateDir, ShutdownTimeout: o.ShutdownTimeout, HandoverTimeout: o.HandoverTimeout,
-		// Of two processes of one name, one can serve metrics at that address. Traffic doesn't wait for them.
+		// During a hot restart, only one process can bind the metrics address. Retry in the background
+		// so that traffic is not delayed.
 		Alone: func() {
 			stop = persist(func() (func(), error) {
-				return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "nothing is applied yet"), registry, log)
+				return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)
 			}, log)
 		},
 		HandedOver: func() {
 			stop()
-			names.Close() // What is open runs on; nothing new is sent to anybody.
+			names.Close() // The old process only drains connections, so it no longer needs DNS.
 		},
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
 	return p.Run(ctx)
 }
 
-// namesFile is where the addresses of names are remembered: a name server may be away when this process starts.
+// dnsCacheFile returns the path of the DNS cache, which lets the proxy start during a DNS outage.
 func (o *ProxyOptions) namesFile() string {
 	if o.StateDir == "" {
 		return ""
@@ -127,7 +128,8 @@ func (o *ProxyOptions) namesFile() string {
 	return filepath.Join(o.StateDir, o.Name+".names")
 }
 
-// check judges what is not judged where it is used. The name is that of an object, and of a file.
+// validate checks the options that no other component validates. The name must be valid as both an
+// object name and a file name.
 func (o *ProxyOptions) check() error {
 	if err := checkProxyName(o.Name); err != nil {
 		return err
@@ -138,11 +140,11 @@ func (o *ProxyOptions) check() error {
 	return o.Metrics.check()
 }
 
-// maxOwnAddresses is what a Proxy's spec.addresses holds.
+// maxHostAddresses is the maximum length of a Proxy's spec.addresses.
 const maxOwnAddresses = 16
 
-// ownAddresses reads this host's addresses, as others reach them. What is no such address is left out with a warning, and an empty
-// one without: who starts no proxy for its sake serves nothing of all the rest.
+// parseHostAddresses parses the --address flags. It skips empty values and warns about invalid ones
+// instead of failing, because the proxy can still serve all other addresses.
 func ownAddresses(given []string, log *slog.Logger) []netip.Addr {
 	var out []netip.Addr
 	for _, s := range given {
@@ -151,9 +153,9 @@ func ownAddresses(given []string, log *slog.Logger) []netip.Addr {
 		switch {
 		case s == "" || slices.Contains(out, a):
 		case err != nil || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast():
-			log.Warn("--address is left out, pools of proxyHosts aren't served there: give an IP address at which others reach this host, such as 192.0.2.20", "address", s)
+			log.Warn("ignoring invalid --address; use an IP address at which clients can reach this host, such as 192.0.2.20", "address", s)
 		case len(out) == maxOwnAddresses:
-			log.Warn("--address is left out, pools of proxyHosts aren't served there: 16 addresses are the limit", "address", s)
+			log.Warn("ignoring --address because a proxy can have at most 16 addresses", "address", s)
 		default:
 			out = append(out, a)
 		}
@@ -172,19 +174,20 @@ func checkProxyName(name string) error {
 	return nil
 }
 
-// raiseFileLimit makes room for many connections: two files each.
+// raiseFileLimit raises the open file limit to its maximum. Each proxied connection uses two
+// descriptors.
 func raiseFileLimit(log *slog.Logger) {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		log.Warn("limit of open files can't be read", "err", err)
+		log.Warn("failed to read the open file limit", "err", err)
 		return
 	}
 	if limit.Cur < limit.Max {
 		limit.Cur = limit.Max
 		if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-			log.Warn("limit of open files can't be raised", "err", err)
+			log.Warn("failed to raise the open file limit", "err", err)
 			return
 		}
 	}
-	log.Debug("limit of open files", "files", limit.Cur)
+	log.Debug("open file limit", "files", limit.Cur)
 }

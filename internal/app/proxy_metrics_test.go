@@ -14,8 +14,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// Somebody else has the address of metrics, and their certificate isn't there yet: the proxy serves all the same, and shows
-// them once it can.
+// The proxy must start even though the metrics address is in use and the certificate is missing,
+// and serve the endpoint once both are fixed.
 func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -51,10 +51,10 @@ func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 				return is()
 			}
 		}); err != nil {
-			t.Fatalf("%v; the proxy has ended: %v", err, early)
+			t.Fatalf("%v; proxy exit error: %v", err, early)
 		}
 	}
-	waits("the proxy to have its lock", func() error {
+	waits("the proxy to create its lock file", func() error {
 		_, err := os.Stat(filepath.Join(o.StateDir, "edge-1.lock"))
 		return err
 	})
@@ -62,14 +62,14 @@ func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 	if err := taken.Close(); err != nil {
 		t.Fatal(err)
 	}
-	waits("its health to be shown", func() error {
+	waits("/healthz to succeed", func() error {
 		res, err := insecure().Get("https://" + o.Metrics.Address + "/healthz")
 		if err != nil {
 			return err
 		}
 		defer res.Body.Close()
 		if res.StatusCode != http.StatusOK {
-			return fmt.Errorf("it answers %s", res.Status)
+			return fmt.Errorf("got status %s, want 200", res.Status)
 		}
 		return nil
 	})
@@ -78,16 +78,15 @@ func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 		t.Error(err)
 	}
 	if again, err := net.Listen("tcp", o.Metrics.Address); err != nil {
-		t.Errorf("the address is not given back: %v", err)
+		t.Errorf("the metrics address is still in use: %v", err)
 	} else if err := again.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// What no later attempt can mend is said at once.
 func TestAProxyDoesNotStartWithWrongMetricsOptions(t *testing.T) {
 	o := ProxyOptions{Name: "edge-1", Pool: "edge", Metrics: MetricsOptions{Address: "127.0.0.1:0", CertDir: t.TempDir()}}
 	if err := o.check(); err == nil {
-		t.Error("certificates without TLS are let through")
+		t.Error("got no error for CertDir without Secure, want one")
 	}
 }

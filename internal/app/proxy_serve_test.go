@@ -33,7 +33,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		return err
 	})
 
-	// Served, soon, and said.
+	// The proxy serves a new LoadBalancer and acknowledges it.
 	one := netip.AddrPortFrom(h.Address(101), 8080)
 	began := time.Now()
 	h.loadBalancer(t, "web", one)
@@ -43,7 +43,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	if err := h.API.Get(t.Context(), client.ObjectKey{Name: one.Addr().String()}, address); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "through to reach the address", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the proxy to acknowledge the Address", func(ctx context.Context) error {
 		px, err := h.proxy(ctx, "edge-1")
 		if err != nil {
 			return err
@@ -58,22 +58,22 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	if px, err := h.proxy(t.Context(), "edge-1"); err != nil || lease.Annotations[v1alpha1.AnnotationBoot] != px.Status.Boot {
-		t.Errorf("boot on lease %q, in status %q, %v", lease.Annotations[v1alpha1.AnnotationBoot], px.Status.Boot, err)
+		t.Errorf("got instance ID %q in the Lease and %q in the status, error %v", lease.Annotations[v1alpha1.AnnotationBoot], px.Status.Boot, err)
 	}
 
-	// A port that somebody else has is refused by name, and bound once it is free.
+	// The proxy reports a port that is in use, and binds it once it is free.
 	two := netip.AddrPortFrom(h.Address(102), 8081)
 	thief, err := net.Listen("tcp", two.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.loadBalancer(t, "stolen", two)
-	poll.Eventually(t, soon, "the report of the refused port", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the rejected port to be reported", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
 		if err == nil && !slices.ContainsFunc(r.Refused, func(f v1alpha1.RefusedFrontend) bool {
 			return f.LoadBalancer == "stolen" && f.Port == 8081 && f.Problem.Reason == clusterv1.ReasonPortInUse
 		}) {
-			err = fmt.Errorf("refused: %+v", r.Refused)
+			err = fmt.Errorf("rejected: %+v", r.Refused)
 		}
 		return err
 	})
@@ -86,7 +86,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		return nil
 	})
 
-	// A target drains: Draining while a connection is open, Gone after.
+	// A draining target is reported as Draining until its last connection closes, and then as Gone.
 	held, err := net.Dial("tcp", one.String())
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 				return err
 			}
 			if len(r.Members) != 1 || r.Members[0].State != want || r.Members[0].OpenConnections != open || r.Members[0].GroupUID != string(tg.UID) || r.Members[0].TargetUID != "uid-1" {
-				return fmt.Errorf("members: %+v", r.Members)
+				return fmt.Errorf("targets: %+v", r.Members)
 			}
 			px, err := h.proxy(ctx, "edge-1")
 			if err != nil {
@@ -119,14 +119,14 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 			return errors.Join(reaches(px.Status.AppliedResourceVersions[ack.TargetGroups], tg.ResourceVersion), reaches(px.Status.Reports, r.ResourceVersion))
 		}
 	}
-	poll.Eventually(t, soon, "the member to be reported as draining", member(v1alpha1.ReportedDraining, 1))
+	poll.Eventually(t, soon, "the target to be reported as draining", member(v1alpha1.ReportedDraining, 1))
 	if err := say(held); err != nil {
-		t.Errorf("connection that was open when its target began to drain: %v", err)
+		t.Errorf("existing connection failed during the drain: %v", err)
 	}
 	held.Close()
-	poll.Eventually(t, soon, "the member to be reported as gone", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, soon, "the target to be reported as gone", member(v1alpha1.ReportedGone, 0))
 
-	// What others make of its report and its Proxy it writes again.
+	// The proxy restores its ProxyReport and Proxy objects if they are edited or deleted.
 	r, err := h.report(t.Context(), "edge-1")
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		r.Members = nil
 		return h.API.Update(ctx, r)
 	})
-	poll.Eventually(t, soon, "the emptied report to be whole", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, soon, "the emptied report to be restored", member(v1alpha1.ReportedGone, 0))
 	px, err := h.proxy(t.Context(), "edge-1")
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +157,8 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	}
 	poll.Eventually(t, soon, "an answer after the drain", func(context.Context) error { return answers(one) })
 
-	// Deleted, and its address given up: refused at once; that is reported gone when the last connection ended.
+	// Releasing an address closes the listener immediately. The address is reported as Gone after its
+	// last connection closes.
 	held, err = net.Dial("tcp", one.String())
 	if err != nil {
 		t.Fatal(err)
@@ -187,7 +188,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	held.Close()
 	poll.Eventually(t, soon, "the address to be reported as gone", released(v1alpha1.ReportedGone))
 
-	// Fenced: nothing is served; and again afterwards.
+	// A fenced proxy stops serving, and resumes when the fence is removed.
 	fence := func(f *v1alpha1.Fence) {
 		poll.Eventually(t, soon, "the fence to be written", func(ctx context.Context) error {
 			px, err := h.proxy(ctx, "edge-1")

@@ -21,7 +21,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// hub is a real API server with our kinds, a class and a namespace, and one echo server as target.
+// hub is a real API server with Fairlead's CRDs, a class, a namespace and an echo server as the
+// target.
 type hub struct {
 	*kubetest.Cluster
 	echo netip.AddrPort
@@ -31,7 +32,7 @@ type hub struct {
 
 const namespace = "shop"
 
-// soon is how long anything may take on a machine that is busy; it is never a claim.
+// waitTimeout is generous to allow for busy machines. It is not a performance requirement.
 const soon = time.Minute
 
 func startHub(t *testing.T) *hub {
@@ -42,7 +43,7 @@ func startHub(t *testing.T) *hub {
 	return h
 }
 
-// loadBalancer creates one with its grant, as agent and manager would.
+// createLoadBalancer creates a LoadBalancer and its Address, as the agent and the manager would.
 func (h *hub) loadBalancer(t *testing.T, name string, at netip.AddrPort) {
 	t.Helper()
 	port := int32(at.Port())
@@ -114,7 +115,7 @@ func say(c net.Conn) error {
 	return err
 }
 
-// answers makes one request on a new connection.
+// checkEcho sends one request on a new connection.
 func answers(at netip.AddrPort) error {
 	c, err := net.DialTimeout("tcp", at.String(), 2*time.Second)
 	if err != nil {
@@ -128,7 +129,7 @@ func refuses(at netip.AddrPort) error {
 	c, err := net.DialTimeout("tcp", at.String(), 2*time.Second)
 	if err == nil {
 		c.Close()
-		return errors.New("somebody listens")
+		return errors.New("the port still accepts connections")
 	}
 	return nil
 }
@@ -143,12 +144,12 @@ func (h *hub) report(ctx context.Context, name string) (*v1alpha1.ProxyReport, e
 	return r, h.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, r)
 }
 
-// reaches says that the proxy is through an object's version.
+// checkApplied returns an error if the applied resource version is older than version.
 func reaches(through, version string) error {
 	a, _ := strconv.ParseUint(through, 10, 64)
 	b, err := strconv.ParseUint(version, 10, 64)
 	if err == nil && a < b {
-		err = fmt.Errorf("through %q, wanted %s", through, version)
+		err = fmt.Errorf("got applied version %q, want at least %s", through, version)
 	}
 	return err
 }

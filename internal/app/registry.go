@@ -15,19 +15,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// DataplaneOptions are what a data plane may be told; each takes what it has a use for.
+// DataplaneOptions holds the options of all data planes. Each uses a subset.
 type DataplaneOptions struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// BindAs says at which addresses of this host others are served, as FROM=TO prefixes.
+	// BindAs maps load balancer addresses to local bind addresses, as FROM=TO prefixes.
 	BindAs []string
-	// ConnectAttempts bounds how many members a connection is tried on; 0: the data plane's own bound.
+	// ConnectAttempts is the maximum number of targets to try per connection. Zero selects the
+	// default.
 	ConnectAttempts int
-	// Suspect is told members that refuse connections. It does not block.
+	// Suspect is called when a target refuses a connection. It must not block.
 	Suspect func(netip.Addr)
 }
 
-// dataplanes are all data planes, by the word that names them in flags.
+// dataplanes maps each value of --dataplane to its constructor.
 func dataplanes() map[string]func(DataplaneOptions) (dataplane.Dataplane, error) {
 	return map[string]func(DataplaneOptions) (dataplane.Dataplane, error){
 		"builtin":  newBuiltin,
@@ -35,7 +36,7 @@ func dataplanes() map[string]func(DataplaneOptions) (dataplane.Dataplane, error)
 	}
 }
 
-// Dataplanes are the words for all data planes.
+// Dataplanes returns the sorted names of all data planes.
 func Dataplanes() []string { return slices.Sorted(maps.Keys(dataplanes())) }
 
 func newDataplane(name string, o DataplaneOptions) (dataplane.Dataplane, error) {
@@ -66,10 +67,10 @@ func newBuiltin(o DataplaneOptions) (dataplane.Dataplane, error) {
 
 func newNftables(o DataplaneOptions) (dataplane.Dataplane, error) {
 	if len(o.BindAs) > 0 {
-		return nil, errors.New("--bind-as: this data plane has no sockets to bind; leave it out, or use --dataplane builtin")
+		return nil, errors.New("--bind-as is not supported because nftables does not bind sockets; remove the flag, or use --dataplane builtin")
 	}
 	if o.ConnectAttempts != 0 {
-		return nil, errors.New("--connect-attempts: clients connect to members themselves; leave it out, or use --dataplane builtin")
+		return nil, errors.New("--connect-attempts is not supported because nftables cannot retry connections; remove the flag, or use --dataplane builtin")
 	}
 	return nftables.New(nftables.Options{Logger: o.Logger, Registerer: o.Registerer})
 }

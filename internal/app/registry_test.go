@@ -5,7 +5,6 @@ import (
 	"testing"
 )
 
-// TestNftablesRefusesWhatIsForSocketsOnly and says what to do.
 func TestNftablesRefusesWhatIsForSocketsOnly(t *testing.T) {
 	for flag, o := range map[string]DataplaneOptions{
 		"--bind-as":          {BindAs: []string{"192.0.2.0/24=127.0.0.0/24"}},
@@ -13,7 +12,7 @@ func TestNftablesRefusesWhatIsForSocketsOnly(t *testing.T) {
 	} {
 		_, err := newDataplane("nftables", o)
 		if err == nil || !strings.Contains(err.Error(), flag) || !strings.Contains(err.Error(), "--dataplane builtin") {
-			t.Errorf("%s: %v, want it refused and the remedy", flag, err)
+			t.Errorf("%s: got %v, want an error that names the flag and the fix", flag, err)
 		}
 	}
 }

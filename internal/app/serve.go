@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// healthMux serves /healthz (the process is there) and /readyz, which says
-// what is missing while ready says no.
+// healthMux serves /healthz, which always succeeds, and /readyz, which fails with the given message
+// while ready returns false.
 func healthMux(ready func() bool, missing string) *http.ServeMux {
 	return healthSaying(func() string {
 		if ready() {
@@ -27,7 +27,8 @@ func healthMux(ready func() bool, missing string) *http.ServeMux {
 	})
 }
 
-// healthSaying is healthMux where several things may be missing; empty: nothing is.
+// healthMuxWithReason is like healthMux, but /readyz fails whenever reason returns a non-empty
+// message.
 func healthSaying(missing func() string) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
@@ -41,7 +42,7 @@ func healthSaying(missing func() string) *http.ServeMux {
 	return mux
 }
 
-// serveMetrics serves health, and metrics beside, as the options say until stop is called.
+// serveMetrics serves the metrics and health endpoints until stop is called.
 func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metrics prometheus.Gatherer, log *slog.Logger) (stop func(), err error) {
 	if err := o.check(); err != nil {
 		return nil, err
@@ -71,14 +72,14 @@ func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metri
 	return func() { end(); forget() }, nil
 }
 
-// Pauses between two attempts of persist.
+// Backoff limits for serveWithRetry.
 const (
 	persistFirst = 500 * time.Millisecond
 	persistMost  = time.Minute
 )
 
-// persist serves until stop is called, which returns when nothing is served any more. What can't be served now is tried again
-// until it can: for a process that has more to do than to be looked at.
+// serveWithRetry calls serve and, if that fails, retries in the background, so that a diagnostic
+// endpoint cannot block startup. stop returns after the server has stopped.
 func persist(serve func() (stop func(), err error), log *slog.Logger) (stop func()) {
 	end, err := serve()
 	if err == nil {
@@ -89,7 +90,7 @@ func persist(serve func() (stop func(), err error), log *slog.Logger) (stop func
 	go func() {
 		defer close(ended)
 		for pause := persistFirst; ; pause = min(2*pause, persistMost) {
-			log.Error("metrics, health or profiles can't be served; it is tried again", "in", pause, "err", err)
+			log.Error("failed to start the diagnostics HTTP server; retrying", "retryAfter", pause, "err", err)
 			if !backoff.Sleep(ctx, pause) {
 				return
 			}
@@ -103,14 +104,15 @@ func persist(serve func() (stop func(), err error), log *slog.Logger) (stop func
 	return func() { cancel(); <-ended }
 }
 
-// serveHTTP serves h at address until stop is called; empty: nowhere. Without certificates it is plain HTTP.
+// serveHTTP serves h until stop is called. It does nothing if address is empty, and uses plain HTTP
+// if certificates is nil.
 func serveHTTP(address string, certificates *tls.Config, h http.Handler, log *slog.Logger) (stop func(), err error) {
 	if address == "" {
 		return func() {}, nil
 	}
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("serving metrics, health or profiles: %w", err)
+		return nil, fmt.Errorf("listening for metrics, health or pprof requests: %w", err)
 	}
 	if certificates != nil {
 		l = tls.NewListener(l, certificates)
@@ -118,9 +120,9 @@ func serveHTTP(address string, certificates *tls.Config, h http.Handler, log *sl
 	s := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 	go func() {
 		if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("metrics, health or profiles are no longer served", "address", l.Addr().String(), "err", err)
+			log.Error("diagnostics HTTP server failed", "address", l.Addr().String(), "err", err)
 		}
 	}()
-	log.Info("metrics, health or profiles are served", "address", l.Addr().String())
-	return func() { _ = s.Close() }, nil // what is open needs no answer any more
+	log.Info("started diagnostics HTTP server", "address", l.Addr().String())
+	return func() { _ = s.Close() }, nil // In-flight requests can be dropped.
 }

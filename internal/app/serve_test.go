@@ -8,7 +8,6 @@ import (
 	"testing"
 )
 
-// One address for both serves both.
 func TestMetricsAndHealthAtOneAddress(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -32,7 +31,7 @@ func TestMetricsAndHealthAtOneAddress(t *testing.T) {
 		_, _ = io.Copy(io.Discard, res.Body)
 		_ = res.Body.Close()
 		if res.StatusCode != want {
-			t.Errorf("%s answers %d, want %d", path, res.StatusCode, want)
+			t.Errorf("%s: got status %d, want %d", path, res.StatusCode, want)
 		}
 	}
 }

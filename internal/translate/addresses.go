@@ -10,7 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// addresses are the target's first of each family, IPv4 first; or its first name, where it has no address at all.
+// parseAddresses returns the target's first IP address of each family, IPv4 first. If the target
+// has no IP address, it returns its first DNS name.
 func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name string) {
 	field := targetField(i, "addresses")
 	some := false
@@ -19,7 +20,7 @@ func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name 
 		if err != nil {
 			switch n, ok := hostName(s); {
 			case !ok:
-				f.without(field, clusterv1.ReasonInvalid, "%q of target %q is neither an IP address nor a DNS name: write its IP address", s, t.Name)
+				f.without(field, clusterv1.ReasonInvalid, "address %q of target %q is not an IP address or a DNS name; correct or remove it", s, t.Name)
 			case name == "":
 				name = n
 			}
@@ -27,7 +28,7 @@ func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name 
 		}
 		some = true
 		if a.Zone() != "" {
-			f.without(field, clusterv1.ReasonInvalid, "%q of target %q has a zone identifier, which means nothing elsewhere: write an address without", s, t.Name)
+			f.without(field, clusterv1.ReasonInvalid, "address %q of target %q has an IPv6 zone, which is valid only on its own host; use an address without a zone", s, t.Name)
 		}
 	}
 	v4, v6 := t.IPs()
@@ -35,7 +36,7 @@ func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name 
 		switch {
 		case !a.IsValid():
 		case !hosts(a):
-			f.without(field, clusterv1.ReasonInvalid, "%s of target %q is no host's address: write the host's", a, t.Name)
+			f.without(field, clusterv1.ReasonInvalid, "address %s of target %q is not a routable unicast address; use the target's own IP address", a, t.Name)
 		default:
 			own = append(own, a)
 		}
@@ -46,20 +47,22 @@ func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name 
 	return own, name
 }
 
-// hosts says that a host can have the address, and be reached by it from elsewhere or, with loopback, here.
+// isHostAddress reports whether a is a unicast address that can be dialed without an IPv6 zone.
 func hosts(a netip.Addr) bool {
 	return !a.IsUnspecified() && !a.IsMulticast() && a != netip.AddrFrom4([4]byte{255, 255, 255, 255}) && (a.Is4() || !a.IsLinkLocalUnicast())
 }
 
-// hostName is s as it is looked up, if it is a DNS name. What ends in a number is an address gone wrong.
+// parseHostname normalizes s and reports whether it is a DNS name. A name with a numeric last label
+// is treated as a malformed IP address.
 func hostName(s string) (string, bool) {
 	s = strings.ToLower(strings.TrimSuffix(s, "."))
 	last := s[strings.LastIndexByte(s, '.')+1:]
 	return s, len(validation.IsDNS1123Subdomain(s)) == 0 && strings.ContainsFunc(last, func(r rune) bool { return r < '0' || r > '9' })
 }
 
-// allowed are those of the target's own addresses that lie within r. That a Tenant has no range of a family
-// is no Problem of a target that has an address of the other: there the cluster has two families, and the hub one.
+// filterAllowed returns the target's addresses that r allows, and reports the others. It does not
+// report an address if r has no range of that family and the target's other address is allowed,
+// which is normal for a dual-stack cluster with a single-stack hub.
 func (f *findings) allowed(i int, t *v1alpha1.Target, own []netip.Addr, r reach) []netip.Addr {
 	var out, outside []netip.Addr
 	for _, a := range own {
@@ -72,21 +75,20 @@ func (f *findings) allowed(i int, t *v1alpha1.Target, own []netip.Addr, r reach)
 	for _, a := range outside {
 		switch {
 		case r.contains(a):
-			f.without(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "%s of target %q is loopback, link-local or a cloud's own, which a wider range doesn't open, it is left out: the hub's operator adds it to spec.targetCIDRs by itself", a, t.Name)
+			f.without(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub's operator to add it to the Tenant's spec.targetCIDRs", a, t.Name)
 		case len(out) == 0 || r.has(familyOf(a)):
-			f.without(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "%s of target %q lies in none of the Tenant's target ranges, it is left out: the hub's operator adds its range to spec.targetCIDRs", a, t.Name)
+			f.without(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because it is outside the allowed CIDRs; ask the hub's operator to add its range to the Tenant's spec.targetCIDRs", a, t.Name)
 		}
 	}
 	return out
 }
 
-// maxNamed bounds the addresses of one name that are used: a name is no way around the bound on targets.
+// maxAddressesPerName keeps a tenant from bypassing the target quota with a DNS name.
 const maxNamed = 64
 
-// allowedOf are the addresses of a name that are sent to, and how many are not: those outside of r or that no host
-// can have, and those beyond the bound. Which these are is not told: a name's owner may not know what else it stands
-// for, and would only have to ask for names of others.
-// That a Tenant has no range of a family is told as in allowed.
+// filterResolved returns the usable addresses of a DNS name, and counts those that are disallowed
+// or exceed maxAddressesPerName. It returns only counts so that tenants cannot use the proxy to
+// look up private names. IP families without a range are handled as in filterAllowed.
 func allowedOf(known []netip.Addr, r reach) (used []netip.Addr, outside, beyond int) {
 	foreign := 0
 	for _, a := range known {

@@ -7,7 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// targetSource is what the owner of a LoadBalancer has to look at when its targets fail.
+// targetSource is the origin of a LoadBalancer's targets. It determines the advice in messages.
 type targetSource int
 
 const (
@@ -51,7 +51,7 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 		return "The hub's operator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
 			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
 	case reason == clusterv1.ReasonNoReturnPath:
-		return "With clientAddress: Keep, targets must route replies through the proxy. Add that route, or use a class with clientAddress: Hide."
+		return "With sourceIP: Preserve, targets must route replies through the proxy. Add that route, or use a class with sourceIP: Masquerade."
 	case source == fromTargetGroups:
 		return "Check that the targets are running and that no firewall blocks the proxy."
 	case source == fromEndpoints:

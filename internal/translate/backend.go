@@ -92,31 +92,31 @@ func proxyBackend(t BackendType) Backend {
 	return Backend{
 		Type: t, validateClass: (*findings).classProxy, validate: (*findings).onProxies,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
-			d := BackendDescription{Programmed: "on every proxy that was live then"}
+			d := BackendDescription{Programmed: "applied by every proxy that was live at the time"}
 			if class != nil && class.Spec.Proxy != nil {
-				d.Class = fmt.Sprintf("proxies of pool %s, addresses of %s", class.Spec.Proxy.Pool, strings.Join(class.Spec.AddressPools, ", "))
+				d.Class = fmt.Sprintf("proxy pool %s, address pools %s", class.Spec.Proxy.Pool, strings.Join(class.Spec.AddressPools, ", "))
 			}
 			return d
 		},
 	}
 }
 
-// classProxy validates spec.proxy of a class.
+// validateProxyClass validates spec.proxy of a class.
 func (f *findings) classProxy(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:
-		f.refuse("spec", clusterv1.ReasonNotSupported, "only classes with spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly are supported: use one")
+		f.refuse("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly")
 	case p.Placement != "" && p.Placement != v1alpha1.PlacementEvery:
-		f.refuse("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet: use placement Every", p.Placement)
+		f.refuse("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet; use ActiveActive", p.Placement)
 	case p.ClientAddress != "" && p.ClientAddress != v1alpha1.ClientAddressKeep && p.ClientAddress != v1alpha1.ClientAddressHide:
-		f.without("spec.proxy.clientAddress", clusterv1.ReasonInvalid, "%q is unknown, clients' addresses are hidden: use Keep or Hide", p.ClientAddress)
+		f.without("spec.proxy.clientAddress", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.ClientAddress)
 	}
 }
 
-// onProxies finds what our proxies serve without.
+// validateForProxy reports the fields that Fairlead's proxies ignore.
 func (f *findings) onProxies(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
 	s := &l.Spec
 	if d := s.SessionAffinityTimeout; s.SessionAffinity == clusterv1.SessionAffinityClientIP && d != nil && d.Duration != defaultAffinityTimeout {
-		f.without("spec.sessionAffinityTimeout", clusterv1.ReasonNotSupported, "affinity does not end by time, a client keeps its target until targets change: remove it")
+		f.without("spec.sessionAffinityTimeout", clusterv1.ReasonNotSupported, "the session affinity timeout is ignored, and a client keeps its target until the targets change; remove the timeout")
 	}
 }

@@ -13,19 +13,19 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Builder builds Programs step by step. After any steps Program gives what
-// Whole gives of the objects that the Builder has then. One goroutine may use it
-// at a time; the Programs may be read by anybody.
+// Builder translates objects incrementally, with the same result as Build. It is not safe for
+// concurrent use, but the Configs that it returns are immutable and can be shared.
 type Builder struct {
 	opts       Options
 	classes    map[string]*v1alpha1.LoadBalancerClass
 	tenants    map[string]*v1alpha1.Tenant
 	namespaces map[string]*namespace
 	ledger     *ledger
-	// dirty namespaces are to be settled by the next Program.
+	// dirty holds the namespaces that the next call to Config must rebuild.
 	dirty   map[string]*namespace
 	program *lb.Program
-	// names are what names of targets stand for; wanted are those that are asked for.
+	// names maps DNS names to their addresses. neededNames lists the names that each tenant's targets
+	// use.
 	names         map[string][]netip.Addr
 	wanted        map[lb.TenantID][]string
 	wantedChanged bool
@@ -40,12 +40,11 @@ func New(opts Options) *Builder {
 	}
 }
 
-// Set takes an object that is new or has changed: *LoadBalancer, *TargetGroup,
-// *LoadBalancerClass, *Address or *Tenant. Others are not built from, and
-// ignored. The object must not be changed afterwards.
+// Set adds or updates a *LoadBalancer, *TargetGroup, *LoadBalancerClass, *Address or *Tenant, and
+// ignores other types. The caller must not modify the object afterwards.
 func (b *Builder) Set(o metav1.Object) { b.update(o, false) }
 
-// Delete forgets an object. Only its type, namespace and name are looked at.
+// Delete removes the object with the same type, namespace and name as o.
 func (b *Builder) Delete(o metav1.Object) { b.update(o, true) }
 
 func (b *Builder) update(o metav1.Object, gone bool) {
@@ -85,7 +84,6 @@ func (b *Builder) update(o metav1.Object, gone bool) {
 	}
 }
 
-// unless is o, or nil if it is gone.
 func unless[T any](gone bool, o *T) *T {
 	if gone {
 		return nil
@@ -93,7 +91,8 @@ func unless[T any](gone bool, o *T) *T {
 	return o
 }
 
-// namespace is made when its first object comes; nil: there is none to remove anything from.
+// namespace returns the state of a namespace. If there is none, it creates it, or returns nil for a
+// deletion.
 func (b *Builder) namespace(name string, gone bool) *namespace {
 	n := b.namespaces[name]
 	if n == nil && !gone {
@@ -149,12 +148,13 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 	}
 }
 
-// servedAlike says that nothing which is built from differs.
+// equalInputs reports whether a and b are equal in all fields that affect translation.
 func servedAlike(a, b *clusterv1.LoadBalancer) bool {
 	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec)
 }
 
-// SetLastGood takes what is served now: what the data plane's Check refuses keeps the form that it has there.
+// SetLastGood records the configuration in use. Frontends that the data plane rejects fall back to
+// it.
 func (b *Builder) SetLastGood(p *lb.Program) {
 	b.opts.LastGood = p
 	for name, n := range b.namespaces {
@@ -164,8 +164,8 @@ func (b *Builder) SetLastGood(p *lb.Program) {
 	}
 }
 
-// Program is built of the objects that the Builder has. It is the same pointer
-// as before if nothing changed, and shares with the former whatever did not.
+// Config returns the configuration for the current objects. It returns the previous pointer if
+// nothing changed, and otherwise shares the unchanged parts with the previous result.
 func (b *Builder) Program() *lb.Program {
 	tenants := b.program.Tenants
 	var edits []edit
@@ -195,7 +195,7 @@ func (b *Builder) Program() *lb.Program {
 	return b.program
 }
 
-// settle looks at all of a namespace that may have changed.
+// syncNamespace rebuilds the dirty parts of a namespace.
 func (b *Builder) settle(n *namespace) {
 	var d delta
 	n.admit(b.names)
@@ -222,7 +222,7 @@ func (b *Builder) settle(n *namespace) {
 	}
 }
 
-// settleLoadBalancer serves one LoadBalancer anew.
+// syncLoadBalancer translates one LoadBalancer and records the changes in d.
 func (b *Builder) settleLoadBalancer(n *namespace, name string, d *delta) {
 	l := n.loadBalancers[name]
 	if l == nil {

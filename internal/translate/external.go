@@ -14,34 +14,35 @@ func externalBackend() Backend {
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			ref := class.Spec.HooksOnly.InfrastructureRef
 			return BackendDescription{
-				Class:      fmt.Sprintf("%s %s, which somebody else manages", ref.Kind, ref.Name),
-				Programmed: "nobody here looks whether it serves: whoever manages it can say",
-				Owner:      "whoever manages its load balancer",
+				Class:      fmt.Sprintf("%s %s, externally managed", ref.Kind, ref.Name),
+				Programmed: "not verified, because the load balancer is externally managed",
+				Owner:      "the external load balancer",
 			}
 		},
 	}
 }
 
-// classHooksOnly judges a class whose load balancers somebody else manages.
+// validateExternalClass validates a class with spec.hooksOnly.
 func (f *findings) classHooksOnly(class *v1alpha1.LoadBalancerClass) {
 	if len(class.Spec.AddressPools) > 0 {
-		f.without("spec.addressPools", clusterv1.ReasonNotSupported, "whoever manages the load balancer gives the address: remove them")
+		f.without("spec.addressPools", clusterv1.ReasonNotSupported, "the external load balancer assigns its own address; remove addressPools")
 	}
 	if class.Spec.Defaults != nil {
-		f.without("spec.defaults", clusterv1.ReasonNotSupported, "whoever manages the load balancer checks targets and cuts connections: remove the defaults")
+		f.without("spec.defaults", clusterv1.ReasonNotSupported, "the external load balancer handles health checks and draining; remove the defaults")
 	}
 }
 
-// onOthers finds what a LoadBalancer can't ask of a load balancer that somebody else manages: it is told of its Machines, and of nothing else.
+// validateForExternal reports the fields that an externally managed load balancer cannot honor.
+// Fairlead passes only the Machines to it.
 func (f *findings) onOthers(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s, ref := &l.Spec, class.Spec.HooksOnly.InfrastructureRef
 	if kind, why := Resolved(l, class, tenant); kind == "" {
 		if why == "" {
-			why = "only Machines are held: set spec.clusterName, or use another class"
+			why = "a hooksOnly class supports only Machine targets; set spec.clusterName, or use another class"
 		}
 		f.refuse("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
 	}
-	const unsafe = "whoever manages %s %s isn't told of it, and to leave it out would be unsafe: ask him, and remove it here"
+	const unsafe = "%s %s is externally managed, and this field cannot be safely ignored; configure it on the external load balancer and remove it here"
 	if len(s.SourceRanges) > 0 {
 		f.refuse("spec.sourceRanges", clusterv1.ReasonNotSupported, unsafe, ref.Kind, ref.Name)
 	}
@@ -53,7 +54,7 @@ func (f *findings) onOthers(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalan
 		"spec.idleTimeout": s.IdleTimeout != nil, "spec.trafficDistribution": s.TrafficDistribution != "", "spec.sessionAffinity": s.SessionAffinity == clusterv1.SessionAffinityClientIP,
 	} {
 		if set {
-			f.without(field, clusterv1.ReasonNotSupported, "whoever manages %s %s isn't told of it: ask him, and remove it here", ref.Kind, ref.Name)
+			f.without(field, clusterv1.ReasonNotSupported, "this field is ignored because %s %s is externally managed; configure it on the external load balancer and remove it here", ref.Kind, ref.Name)
 		}
 	}
 }

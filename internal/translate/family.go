@@ -6,7 +6,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// family of an address, as an index.
+// family is an IP family, usable as an array index.
 type family int
 
 const (

@@ -15,13 +15,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// fuzzLine is a line of a fuzzed input: an object, by the name of its kind.
+// fuzzLine is one line of fuzz input: a JSON object and its kind.
 type fuzzLine struct {
 	Kind   string
 	Object json.RawMessage
 }
 
-// readFuzzed reads what of the lines is an object; the last one of a name counts.
+// decodeFuzzInput decodes one object per line and skips invalid lines. The last duplicate wins.
 func readFuzzed(text []byte) hub {
 	h := hub{}
 	for line := range bytes.Lines(text) {
@@ -42,7 +42,7 @@ func readFuzzed(text []byte) hub {
 
 func kindOf(o metav1.Object) string { return reflect.TypeOf(o).Elem().Name() }
 
-// fuzzed is the text that readFuzzed reads as h.
+// encodeFuzzInput is the inverse of decodeFuzzInput.
 func fuzzed(f testing.TB, h hub) []byte {
 	var out []byte
 	for _, k := range slices.Sorted(maps.Keys(h)) {
@@ -59,7 +59,8 @@ func fuzzed(f testing.TB, h hub) []byte {
 	return out
 }
 
-// Whatever objects say, and whether or not an API server would take it: what is built is sound, and the same step by step.
+// FuzzBuild checks that any objects, even those an API server would reject, produce a valid
+// configuration, and that incremental and full builds agree.
 func FuzzBuild(f *testing.F) {
 	f.Add(fuzzed(f, goodHub()))
 	f.Add(fuzzed(f, hub{"": drawn(drawLoadBalancer)}))
@@ -83,19 +84,19 @@ func FuzzBuild(f *testing.F) {
 		}
 		b.SetNames(objects.Names)
 		if x, y := say(b.Program()), say(whole); !reflect.DeepEqual(x, y) {
-			t.Fatalf("step by step %+v\nwhole        %+v", x, y)
+			t.Fatalf("incremental build: %+v\nfull build:        %+v", x, y)
 		}
 		for _, k := range keys {
 			b.Delete(h[k])
 		}
 		if p := b.Program(); len(p.Tenants)+len(p.Listeners) > 0 {
-			t.Fatalf("nothing is left, and built: %+v", p)
+			t.Fatalf("got %+v after deleting all objects, want an empty Config", p)
 		}
 		validateAll(h)
 	})
 }
 
-// validateAll must come back, whatever the objects say.
+// validateAll runs every validator to check that none panics.
 func validateAll(h hub) {
 	for _, o := range h {
 		switch o := o.(type) {
@@ -120,7 +121,7 @@ func drawn[T metav1.Object](draw func(*rapid.T) T) metav1.Object {
 	return rapid.Custom(func(t *rapid.T) T { return draw(t) }).Example(1)
 }
 
-// FuzzSteps lets coverage choose what the property test draws at random.
+// FuzzSteps runs the incremental build property test with coverage-guided input.
 func FuzzSteps(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(rapid.MakeFuzz(stepByStep))

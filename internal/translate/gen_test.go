@@ -15,8 +15,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The draws use few names, so that objects meet each other. Nearly all
-// fields may be absurd: what a schema would refuse, too.
+// The generators use few names so that objects often refer to each other. They also produce values
+// that the CRD schemas would reject.
 
 func drawMeta(t *rapid.T, namespaces []string, prefix string, n int) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
@@ -204,7 +204,7 @@ func drawObject(t *rapid.T) metav1.Object {
 	}
 }
 
-// drawNames draws what the names in targets stand for.
+// drawNames generates DNS results for the target names.
 func drawNames(t *rapid.T) map[string][]netip.Addr {
 	out := map[string][]netip.Addr{}
 	for _, name := range []string{"elb.example", "nlb.example"} {
@@ -216,10 +216,10 @@ func drawNames(t *rapid.T) map[string][]netip.Addr {
 	return out
 }
 
-// hub holds the objects that there are.
+// hub is a set of objects, keyed by keyOf.
 type hub map[string]metav1.Object
 
-// goodHub serves lb-0 and lb-1 of namespace a with two TargetGroups, for the draws to disturb.
+// validHub returns a working setup with two LoadBalancers and two TargetGroups in namespace "a".
 func goodHub() hub {
 	h := hub{}
 	add := func(o metav1.Object) { h[keyOf(o)] = o }
@@ -270,7 +270,7 @@ func (h hub) objects(keys []string) Objects {
 	return out
 }
 
-// drawCheck draws a data plane that cannot express some things.
+// drawCheck generates the Check function of a data plane with a random limitation.
 func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 	about := func(f *lb.Frontend) lb.ObjectRef {
 		return lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer, Port: f.ID.Port, Protocol: f.ID.Protocol}
@@ -278,7 +278,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 	switch rapid.IntRange(0, 4).Draw(t, "data plane") {
 	case 0:
 		return nil
-	case 3: // can't do IPv6, which costs that address alone
+	case 3: // Rejects IPv6 addresses only.
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
@@ -289,7 +289,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			}
 			return out
 		}
-	case 4: // can't keep clients' addresses, and serves without
+	case 4: // Ignores source IP preservation.
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
@@ -299,7 +299,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			}
 			return out
 		}
-	case 1: // can't do idle timeouts
+	case 1: // Rejects idle timeouts.
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
@@ -310,7 +310,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			return out
 		}
 	}
-	return func(s *lb.Snapshot) []lb.Problem { // can't serve more than two frontends a tenant, nor a LoadBalancer without them all
+	return func(s *lb.Snapshot) []lb.Problem { // Rejects LoadBalancers that exceed two frontends per tenant.
 		var out []lb.Problem
 		for i, f := range s.Frontends {
 			if i >= 2 {

@@ -11,30 +11,32 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Defaults of what a HealthCheck leaves out.
+// Defaults for unset HealthCheck fields.
 const (
 	defaultInterval = 2 * time.Second
 	defaultTimeout  = time.Second
 	defaultRise     = 2
 	defaultFall     = 2
-	// readyzTimeout is what an API server waits for each of its checks of etcd. One with a very slow etcd may answer later that it is ready:
-	// it is left out while others answer in time.
+	// readyzTimeout matches the timeout of the API server's own etcd check. A server that responds
+	// more slowly gets no traffic while the others are healthy.
 	readyzTimeout = 2 * time.Second
-	// readyzInterval, with that, has one of three that hangs cost no more than what all are asked in 2 s.
+	// readyzInterval detects a hung API server within 6 seconds. With three servers, clients then
+	// lose at most 2 seconds' worth of requests.
 	readyzInterval = 1500 * time.Millisecond
 )
 
-// healthCheck finds what makes a check useless as a whole.
+// validateHealthCheck reports an invalid health check, which is then ignored entirely.
 func (f *findings) healthCheck(field string, c *clusterv1.HealthCheck) {
 	if c == nil {
 		return
 	}
 	if part, fix := badHealthCheck(c); fix != "" {
-		f.without(field+part, clusterv1.ReasonInvalid, "the health check makes no sense, the next best is used (TargetGroup's, class's, default): %s", fix)
+		f.without(field+part, clusterv1.ReasonInvalid, "the health check is invalid, so the inherited or default check is used; %s", fix)
 	}
 }
 
-// badHealthCheck names the field of c that makes no sense and what to do; "" for both if c is good.
+// healthCheckError returns the first invalid field of c and its fix, or empty strings if c is
+// valid.
 func badHealthCheck(c *clusterv1.HealthCheck) (field, fix string) {
 	switch c.Type {
 	case clusterv1.HealthCheckTCP, clusterv1.HealthCheckHTTP, clusterv1.HealthCheckHTTPS, clusterv1.HealthCheckNone:
@@ -45,7 +47,7 @@ func badHealthCheck(c *clusterv1.HealthCheck) (field, fix string) {
 	case c.Port < 0 || c.Port > 65535:
 		return ".port", "use 1 to 65535"
 	case c.Path != "" && !goodPath(c.Path):
-		return ".path", "begin with / and use printable characters without spaces"
+		return ".path", "use a path that starts with / and has only printable characters and no spaces"
 	case c.Interval != nil && !within(c.Interval, 100*time.Millisecond, time.Hour):
 		return ".interval", "use 100ms to 1h"
 	case c.Timeout != nil && !within(c.Timeout, 10*time.Millisecond, time.Minute):
@@ -60,12 +62,12 @@ func badHealthCheck(c *clusterv1.HealthCheck) (field, fix string) {
 	return "", ""
 }
 
-// goodPath keeps what a tenant wrote from being more than the path of a request.
+// isValidPath prevents tenants from injecting HTTP headers or requests through the path.
 func goodPath(p string) bool {
 	return p[0] == '/' && len(p) <= 1024 && !strings.ContainsFunc(p, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
-// usable is c, or nil if it makes no sense.
+// validOrNil returns c if it is valid, and nil otherwise.
 func usable(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	if c == nil {
 		return nil
@@ -76,11 +78,9 @@ func usable(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	return c
 }
 
-// checkFrom is the check of a port of the LoadBalancer's targets: its own, else
-// the TargetGroup's, else the class's, else whether it is ready where it is an API
-// server, else TCP. A port of another protocol than TCP can't be asked over TCP by
-// default: there a TCP check that names no port is the LoadBalancer's own or none,
-// and without any nothing is asked.
+// effectiveCheck returns the health check for a target port. It prefers the LoadBalancer's check,
+// then the TargetGroup's, then the class's. The default is /readyz for API servers and a TCP check
+// otherwise. UDP and SCTP ports have no default, and inherit a TCP check only if it names a port.
 func checkFrom(p lb.Protocol, port uint16, apiServers bool, own, group, class *clusterv1.HealthCheck) lb.Check {
 	if own != nil {
 		return checkOf(own, port)
@@ -99,13 +99,13 @@ func checkFrom(p lb.Protocol, port uint16, apiServers bool, own, group, class *c
 	return checkOf(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
 }
 
-// ofAPIServers says that a LoadBalancer's targets are a control plane's Machines.
+// targetsAPIServers reports whether the targets of l are control plane Machines.
 func ofAPIServers(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine
 }
 
-// Readyz asks an API server whether it can serve. One that doesn't let everybody ask, doesn't know that path, or has too much to do for an
-// answer, is alive.
+// Readyz returns the default health check for API servers. A server that denies anonymous requests,
+// lacks the path or throttles the request counts as healthy.
 func Readyz() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{
 		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", Alive: []int32{401, 403, 404, 429},
@@ -114,16 +114,17 @@ func Readyz() *clusterv1.HealthCheck {
 	}
 }
 
-// readyz is Readyz by a proxy. Nobody asked for it, and what listens there may be another server of a control
-// plane, which doesn't know that path, or no HTTP: that one is alive as with TCP.
+// readyz returns the variant of Readyz that proxies use. It is lenient because the user did not
+// request it, and the port may belong to a control plane component that does not speak HTTP.
 func readyz(port uint16) lb.Check {
 	c := checkOf(Readyz(), port)
-	c.Alive, c.Lenient = "", true // which is more than some statuses
+	c.Alive, c.Lenient = "", true // Lenient already accepts these status codes.
 	return c
 }
 
-// HealthCheckElsewhere is the check of a LoadBalancer's targets by a technology that isn't ours, which takes one check for all ports: the
-// LoadBalancer's own; else the class's; else whether they are ready where they are API servers; nil: a connection.
+// ProviderHealthCheck returns the single health check that a provider uses for all ports: that of
+// the LoadBalancer, that of the class, or Readyz for API servers. nil means a plain connection
+// check.
 func HealthCheckElsewhere(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	tcp := !slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return protocol(p) != lb.TCP })
 	switch class = usable(class); {
@@ -137,21 +138,21 @@ func HealthCheckElsewhere(l *clusterv1.LoadBalancer, class *clusterv1.HealthChec
 	return nil
 }
 
-// OfTargetGroup tells whether what a proxy found out in a way that it names so says something of a TargetGroup whose own check is
-// c, and not of a LoadBalancer alone that has another: which nodes have a Pod of one Service is no matter of the nodes that all
-// Services share. Without a check of its own a group has the class's, or one for each LoadBalancer's port: all of them say something.
+// AppliesToTargetGroup reports whether the result of the reported check belongs in the status of a
+// TargetGroup with health check c. A check that is specific to one LoadBalancer does not: a Node
+// without a Pod of one Service is still healthy for the others. If c is nil, all results apply.
 func OfTargetGroup(c *clusterv1.HealthCheck, reported string) bool {
 	c = usable(c)
 	kind, where, asked := strings.Cut(reported, ":")
 	if c == nil || !asked {
-		return true // such as the resolving of its name
+		return true // This includes results that are not probes, such as DNS failures.
 	}
 	own := checkOf(c, 0)
 	path := strings.TrimLeft(where, "0123456789")
 	return own.String() == reported || c.Port == 0 && string(own.Kind) == kind && own.Path == path
 }
 
-// checkOf is c for traffic to port.
+// toCheck converts c to an lb.Check and applies defaults. port is used if c sets none.
 func checkOf(c *clusterv1.HealthCheck, port uint16) lb.Check {
 	if c.Type == clusterv1.HealthCheckNone {
 		return lb.Check{Kind: lb.CheckNone}

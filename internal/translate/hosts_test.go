@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// onHosts are a LoadBalancer with two ports, and what the ledger grants of them on all hosts.
+// hostPortObjects returns a LoadBalancer with two ports, and the named Addresses that allocate them
+// on all proxy hosts.
 func onHosts(granted ...string) Objects {
 	o := Objects{
 		Classes: []*v1alpha1.LoadBalancerClass{{
@@ -53,10 +54,10 @@ func TestPortsOfHostsAreServedOnTheHostsOwnAddresses(t *testing.T) {
 		own  []netip.Addr
 		want string
 	}{
-		"one address":      {[]netip.Addr{one}, "192.0.2.20:20001/TCP 192.0.2.20:20002/TCP"},
-		"two addresses":    {[]netip.Addr{other, one}, "192.0.2.20:20001/TCP 192.0.2.20:20002/TCP 192.0.2.21:20001/TCP 192.0.2.21:20002/TCP"},
-		"of both families": {[]netip.Addr{one, six}, "192.0.2.20:20001/TCP 192.0.2.20:20002/TCP [fd00::20]:20001/TCP"},
-		"of the other":     {[]netip.Addr{six}, "[fd00::20]:20001/TCP"},
+		"one address":   {[]netip.Addr{one}, "192.0.2.20:20001/TCP 192.0.2.20:20002/TCP"},
+		"two addresses": {[]netip.Addr{other, one}, "192.0.2.20:20001/TCP 192.0.2.20:20002/TCP 192.0.2.21:20001/TCP 192.0.2.21:20002/TCP"},
+		"dual-stack":    {[]netip.Addr{one, six}, "192.0.2.20:20001/TCP 192.0.2.20:20002/TCP [fd00::20]:20001/TCP"},
+		"IPv6 only":     {[]netip.Addr{six}, "[fd00::20]:20001/TCP"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := Whole(o, Options{ProxyPool: "edge", Addresses: c.own})
@@ -66,11 +67,11 @@ func TestPortsOfHostsAreServedOnTheHostsOwnAddresses(t *testing.T) {
 			s := p.Tenants["ops"]
 			for _, f := range s.Frontends {
 				if f.Assign {
-					t.Errorf("%+v would put the host's own address on the host", f.ID)
+					t.Errorf("frontend %+v assigns an address that the host already has", f.ID)
 				}
 			}
 			if len(s.Refused) > 0 {
-				t.Errorf("refused: %+v", s.Refused)
+				t.Errorf("unexpected rejections: %+v", s.Refused)
 			}
 		})
 	}

@@ -11,21 +11,21 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// noIdle is a data plane that cannot express idle timeouts.
+// rejectIdleTimeouts is the Check function of a data plane without idle timeouts.
 func noIdle(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
 		if f.IdleTimeout > 0 {
 			out = append(out, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer, Port: f.ID.Port, Protocol: f.ID.Protocol},
-				Field:  "spec.idleTimeout", Reason: clusterv1.ReasonNotSupported, Message: "no idle timeouts here: remove it",
+				Field:  "spec.idleTimeout", Reason: clusterv1.ReasonNotSupported, Message: "idle timeouts are not supported",
 			})
 		}
 	}
 	return out
 }
 
-// shop has one LoadBalancer, web, with an address and targets of each of two TargetGroups.
+// shopObjects returns the LoadBalancer shop/web with its class, two TargetGroups and an Address.
 func shop() (*clusterv1.LoadBalancer, []metav1.Object) {
 	l := goodLoadBalancer()
 	group := func(app, address string) *v1alpha1.TargetGroup {
@@ -52,7 +52,7 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 	good := b.Program()
 	b.SetLastGood(good)
 
-	// The change that can't be expressed sends elsewhere, too: nothing of it is served.
+	// The rejected update also changes the selector. Neither change may take effect.
 	bad := l.DeepCopy()
 	bad.Spec.IdleTimeout = duration(time.Minute)
 	bad.Spec.Selector.MatchLabels["app"] = "db"
@@ -60,13 +60,13 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 	kept := b.Program()
 	s := kept.Tenants["shop"]
 	if c := lb.Diff(good, kept); !c.Empty() {
-		t.Fatalf("served otherwise: %+v", c)
+		t.Fatalf("got changes %+v, want none", c)
 	}
 	if len(s.Refused) != 2 || s.Refused[0].Field != "spec.idleTimeout" {
 		t.Fatalf("%+v", s.Refused)
 	}
 
-	// Members of the last good form are today's.
+	// The last good configuration still receives target updates.
 	moved := objects[2].(*v1alpha1.TargetGroup).DeepCopy()
 	moved.Spec.Targets[0].Addresses = []string{"10.0.0.9"}
 	b.Set(moved)
@@ -75,9 +75,9 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 		t.Fatalf("%+v", g)
 	}
 
-	// What withdraws the frontend withdraws its last good form.
+	// Removing the frontend also removes its last good configuration.
 	for name, withdraw := range map[string]metav1.Object{
-		"ledger":     &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.7", ProxyPool: "edge", Phase: v1alpha1.AddressReleasing}},
+		"release":    &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.7", ProxyPool: "edge", Phase: v1alpha1.AddressReleasing}},
 		"suspension": &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop"}, Spec: v1alpha1.TenantSpec{Suspend: true}},
 		"permission": &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop"}, Spec: v1alpha1.TenantSpec{Classes: []string{"core"}}},
 		"deletion": func() metav1.Object {
@@ -95,7 +95,7 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 		}
 	}
 
-	// Mended, it is served as it stands, and nothing of the last good form is left behind.
+	// Once the spec is fixed, it takes effect and the retained selection is dropped.
 	mended := bad.DeepCopy()
 	mended.Spec.IdleTimeout = nil
 	b.Set(mended)
@@ -104,7 +104,7 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 		t.Fatalf("%+v", s)
 	}
 	if n := b.namespaces["shop"]; len(n.choices) != 1 || len(n.kept) != 0 {
-		t.Errorf("left behind: %v %v", n.choices, n.kept)
+		t.Errorf("leaked selections: %v %v", n.choices, n.kept)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestWithoutALastGoodFormItIsLeftOut(t *testing.T) {
 	}
 }
 
-// A data plane may refuse one address of a port, and serve the other.
+// A data plane may reject one address of a port and serve the other.
 func TestARefusedAddressCostsNoOther(t *testing.T) {
 	_, objects := shop()
 	six := objects[4].(*v1alpha1.Address).DeepCopy()

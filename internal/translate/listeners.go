@@ -13,7 +13,7 @@ type edit struct {
 	open bool
 }
 
-// appendEdits appends what differs in sockets between two Snapshots of a namespace.
+// appendEdits appends the sockets to open and close between two Snapshots of a namespace.
 func appendEdits(to []edit, old, next *lb.Snapshot) []edit {
 	var o, n []*lb.Frontend
 	if old != nil {
@@ -48,13 +48,13 @@ func appendEdits(to []edit, old, next *lb.Snapshot) []edit {
 	return to
 }
 
-// applyEdits returns the listeners after the edits. The ledger sees to it that
-// no socket is open for two: one that is closed and opened goes from one frontend to another.
+// applyEdits returns the listeners after the edits. A socket has at most one frontend, so closing
+// and opening the same socket moves it to another frontend.
 func applyEdits(old []lb.Listener, edits []edit) []lb.Listener {
 	if len(edits) == 0 {
 		return old
 	}
-	// Of one socket, open comes last and counts.
+	// Sort opens after closes, because the last edit of a socket wins.
 	slices.SortFunc(edits, func(a, b edit) int {
 		if c := a.id.Socket().Compare(b.id.Socket()); c != 0 {
 			return c

@@ -11,41 +11,41 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// defaultDrainTimeout is that of LoadBalancers whose class has none either.
+// defaultDrainTimeout applies if neither the LoadBalancer nor its class sets a drain timeout.
 const defaultDrainTimeout = 5 * time.Minute
 
-// inputs are all that one LoadBalancer's part of a Program depends on.
+// inputs holds everything that the translation of one LoadBalancer depends on.
 type inputs struct {
 	object *clusterv1.LoadBalancer
 	class  *v1alpha1.LoadBalancerClass
 	grants []grant
-	// zone of this proxy.
+	// zone is the proxy's topology zone.
 	zone string
-	// selected is nil where the LoadBalancer sends nowhere from here.
+	// selected is nil if the LoadBalancer is rejected.
 	selected *selected
 }
 
-// selected is what a LoadBalancer needs to know of its TargetGroups.
+// selectionSummary describes the TargetGroups that a LoadBalancer selects.
 type selected struct {
-	// key of the selection.
+	// key is the canonical form of the selector.
 	key string
-	// check of the first TargetGroup, by name, that has one.
+	// check is the health check of the first TargetGroup, by name, that has one.
 	check *clusterv1.HealthCheck
 	none  bool
 }
 
-// outputs are one LoadBalancer's part of a Program.
+// outputs is the result of translating one LoadBalancer.
 type outputs struct {
-	// frontends sorted by ID.
+	// frontends is sorted by ID.
 	frontends []*lb.Frontend
-	// pools of the frontends, each once; families that they are of.
+	// pools holds the frontends' target pools without duplicates. families marks their IP families.
 	pools             []*lb.Pool
 	families          byFamily[bool]
 	problems, refused []lb.Problem
 }
 
-// ours says that this proxy's pool serves the LoadBalancer's class, or that
-// nobody can know whose it is.
+// belongsToPool reports whether the proxy pool handles l. If the class is missing or has no
+// backend, the pool is unknown, so every pool does.
 func ours(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool string) bool {
 	if l.DeletionTimestamp != nil || BackendOf(l, class).Delegated {
 		return false
@@ -53,7 +53,8 @@ func ours(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool str
 	return class == nil || class.Spec.Proxy == nil || class.Spec.Proxy.Pool == pool
 }
 
-// serve builds one LoadBalancer's part from its inputs and the Problems that Validate found.
+// translateLoadBalancer builds the frontends and target pools of one LoadBalancer. problems is the
+// result of Validate.
 func serve(in inputs, problems []lb.Problem) outputs {
 	out := outputs{problems: problems}
 	l := in.object
@@ -62,13 +63,13 @@ func serve(in inputs, problems []lb.Problem) outputs {
 	}
 	f := &findings{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
 	if in.selected.none {
-		f.without("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup is selected, clients are refused: label one, or mend the selector")
+		f.without("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
 	}
 	out.problems = append(slices.Clip(problems), f.problems...)
 
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone && in.zone == "" {
 		own := &findings{object: f.object}
-		own.without("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy doesn't know its zone, and serves all zones alike: the hub's operator starts it with --zone")
+		own.without("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub's operator to start it with --zone")
 		out.refused = own.problems
 	}
 
@@ -86,13 +87,13 @@ func serve(in inputs, problems []lb.Problem) outputs {
 			family := familyOf(g.socket.Address)
 			switch {
 			case g.socket.Address.IsUnspecified():
-				x.refuse(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy doesn't know its host's addresses: the hub's operator starts it with --address")
+				x.refuse(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub's operator to start it with --address")
 				continue
 			case !g.won:
-				x.refuse(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "another LoadBalancer has %s: use another port, or another address", g.socket)
+				x.refuse(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
 			case sources.nobody(family):
-				continue // Validate says so where the family is asked for
+				continue // Validate reports this if spec.ipFamilies includes the family.
 			}
 			if pools[family] == nil {
 				pools[family] = in.pool(p, family)
@@ -111,7 +112,7 @@ func serve(in inputs, problems []lb.Problem) outputs {
 	return out
 }
 
-// frontend is a port on one of its sockets.
+// frontend returns the Frontend for a port on one allocated socket.
 func (in *inputs) frontend(p clusterv1.Port, g grant, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
 	version, _ := proxyProtocol(l)
@@ -127,12 +128,13 @@ func (in *inputs) frontend(p clusterv1.Port, g grant, pool lb.PoolID, sources []
 	}
 }
 
-// DrainTimeout is how long open connections of a LoadBalancer's members that leave may last; 0: they are never cut.
+// DrainTimeout returns how long connections to a draining target may stay open. Zero means no
+// limit.
 func DrainTimeout(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) time.Duration {
 	return firstDuration(defaultDrainTimeout, l.Spec.DrainTimeout, defaultsOf(class).DrainTimeout)
 }
 
-// defaultsOf a class; it may be nil.
+// defaultsOf returns the defaults of a class, which may be nil.
 func defaultsOf(class *v1alpha1.LoadBalancerClass) v1alpha1.ClassDefaults {
 	if class == nil || class.Spec.Defaults == nil {
 		return v1alpha1.ClassDefaults{}
@@ -140,7 +142,7 @@ func defaultsOf(class *v1alpha1.LoadBalancerClass) v1alpha1.ClassDefaults {
 	return *class.Spec.Defaults
 }
 
-// pool is where a port of an address of this family sends to.
+// pool returns the target pool for a port and an IP family.
 func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 	l := in.object
 	out := &lb.Pool{
@@ -166,8 +168,8 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 	return out
 }
 
-// reuse takes the pointers of old for what is equal there, and says whether
-// frontends, pools or Problems differ.
+// reuse replaces unchanged frontends and pools with the pointers from old. It reports whether the
+// frontends, pools and problems changed.
 func (o *outputs) reuse(old *outputs) (frontends, pools, problems bool) {
 	kept := 0
 	for i, f := range o.frontends {

@@ -10,7 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// Machines are resolved for classes with proxies or a Service of the hub, in namespaces of no Tenant; elsewhere a LoadBalancer says that they aren't.
+// Machine targets are resolved only in namespaces without a Tenant. Otherwise validation reports
+// the ignored fields.
 func TestMachines(t *testing.T) {
 	for name, c := range map[string]struct {
 		lb     func(*clusterv1.LoadBalancerSpec)
@@ -23,9 +24,9 @@ func TestMachines(t *testing.T) {
 		"by a label": {yes: true, lb: func(s *clusterv1.LoadBalancerSpec) {
 			s.ClusterName, s.Selector.MatchLabels[clusterv1.ClusterNameLabel] = "", "prod"
 		}},
-		"of a Tenant":             {tenant: &v1alpha1.Tenant{}, fields: []string{"spec.addressTypes", "spec.machineHooks", "spec.targetKind"}},
-		"by a Service of the hub": {yes: true, class: ofService, lb: func(s *clusterv1.LoadBalancerSpec) { s.DrainTimeout = duration(time.Hour) }},
-		"by a provider":           {yes: true, class: ofTemplate("infrastructure.cluster.x-k8s.io", "FooLoadBalancerTemplate")},
+		"Tenant namespace": {tenant: &v1alpha1.Tenant{}, fields: []string{"spec.addressTypes", "spec.machineHooks", "spec.targetKind"}},
+		"Service backend":  {yes: true, class: ofService, lb: func(s *clusterv1.LoadBalancerSpec) { s.DrainTimeout = duration(time.Hour) }},
+		"by a provider":    {yes: true, class: ofTemplate("infrastructure.cluster.x-k8s.io", "FooLoadBalancerTemplate")},
 		"by a reference": {yes: true, class: func(*v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass { return nil }, lb: func(s *clusterv1.LoadBalancerSpec) {
 			s.ClassName, s.InfrastructureRef = "", &clusterv1.ObjectReference{APIGroup: "infrastructure.cluster.x-k8s.io", Kind: "FooLoadBalancer", Name: "x"}
 		}},

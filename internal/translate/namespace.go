@@ -11,35 +11,37 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// namespace remembers what one namespace's objects became.
+// namespace caches the objects of one namespace and their translation.
 type namespace struct {
 	name          string
 	tenant        *v1alpha1.Tenant
 	loadBalancers map[string]*loadBalancer
 	targetGroups  map[string]*targetGroup
-	// named are those of them that have names.
+	// dnsGroups holds the TargetGroups that have targets with only a DNS name.
 	named map[string]*targetGroup
-	// admission is what the Tenant's quota leaves out of them; recount: it is to be judged anew.
+	// admission is the result of applying the Tenant's target quota. admissionStale is true if it
+	// must be recomputed.
 	admission Admission
 	recount   bool
-	// byPair finds TargetGroups by label, as key=value.
+	// groupsByLabel indexes TargetGroups by each of their labels, as key=value.
 	byPair map[string]map[string]*targetGroup
-	// choices by key; choicesByPair by the label that they demand, "" for none.
+	// selections is keyed by selector. selectionsByLabel indexes them by their indexLabel.
 	choices       map[string]*choice
 	choicesByPair map[string]map[string]*choice
 
-	// What is to be looked at again.
+	// The LoadBalancers and selections that must be recomputed.
 	dirty        map[string]bool
 	dirtyChoices map[string]*choice
 
-	// base is what the objects say; snapshot, what is served of it; nil: nothing.
+	// base is the desired configuration, and snapshot is the result of applying the data plane's
+	// check to it. Each is nil if empty.
 	base     *lb.Snapshot
 	snapshot *lb.Snapshot
-	// kept are the choices that the snapshot needs where it is not base.
+	// retained holds the selections that snapshot uses while it differs from base.
 	kept map[string]*choice
-	// problemsChanged: a TargetGroup's Problems are others than those in base.
+	// problemsChanged is true if a TargetGroup's problems changed since base was built.
 	problemsChanged bool
-	// wanted names are those of the TargetGroups that a LoadBalancer sends to, sorted, each once.
+	// neededNames holds the sorted, unique DNS names in the selected TargetGroups.
 	wanted []string
 }
 
@@ -57,12 +59,13 @@ func newNamespace(name string) *namespace {
 	}
 }
 
-// empty says that the namespace can be forgotten.
+// empty reports whether the namespace has no state and can be dropped.
 func (n *namespace) empty() bool {
 	return len(n.loadBalancers)+len(n.targetGroups)+len(n.choices)+len(n.dirty)+len(n.dirtyChoices) == 0 && n.base == nil && n.snapshot == nil
 }
 
-// setLoadBalancer takes an object in its new form, nil if it is gone, and says whether anything may change by it.
+// setLoadBalancer updates a LoadBalancer, or removes it if l is nil. It reports whether a rebuild
+// is needed.
 func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool {
 	old := n.loadBalancers[name]
 	switch {
@@ -83,7 +86,7 @@ func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool
 	return true
 }
 
-// setTenant takes the namespace's Tenant, nil for none; names are the addresses that names stand for.
+// setTenant sets the namespace's Tenant, which may be nil. names holds the DNS results.
 func (n *namespace) setTenant(t *v1alpha1.Tenant, names map[string][]netip.Addr) {
 	was := reachOf(n.tenant)
 	n.tenant, n.recount = t, true
@@ -97,7 +100,8 @@ func (n *namespace) setTenant(t *v1alpha1.Tenant, names map[string][]netip.Addr)
 	}
 }
 
-// setTargetGroup takes an object in its new form, nil if it is gone, and says whether anything may change by it.
+// setTargetGroup updates a TargetGroup, or removes it if g is nil. It reports whether a rebuild is
+// needed.
 func (n *namespace) setTargetGroup(name string, g *v1alpha1.TargetGroup, names map[string][]netip.Addr) bool {
 	var next *targetGroup
 	if g != nil {
@@ -107,7 +111,7 @@ func (n *namespace) setTargetGroup(name string, g *v1alpha1.TargetGroup, names m
 	return n.putTargetGroup(name, next) || n.recount
 }
 
-// admit judges anew what the Tenant's quota leaves out.
+// admit reapplies the Tenant's target quota if the previous result is stale.
 func (n *namespace) admit(names map[string][]netip.Addr) {
 	if !n.recount {
 		return
@@ -169,7 +173,7 @@ func problemsOf(g *targetGroup) []lb.Problem {
 	return g.problems
 }
 
-// touchChoices marks the choices that select a TargetGroup with these labels.
+// markSelectionsDirty marks the selections that match the given TargetGroup labels.
 func (n *namespace) touchChoices(l map[string]string) {
 	touch := func(cs map[string]*choice) {
 		for key, c := range cs {
@@ -184,7 +188,7 @@ func (n *namespace) touchChoices(l map[string]string) {
 	}
 }
 
-// candidates holds all TargetGroups that c selects, and maybe others. The slice is the caller's.
+// candidates returns a new slice with a superset of the TargetGroups that c matches.
 func (n *namespace) candidates(c *choice) []*targetGroup {
 	from := n.targetGroups
 	switch {
@@ -196,7 +200,7 @@ func (n *namespace) candidates(c *choice) []*targetGroup {
 	return slices.Collect(maps.Values(from))
 }
 
-// choose finds or makes the choice of a selector.
+// selectionFor returns the selection for a selector, creating it if necessary.
 func (n *namespace) choose(s labels.Selector) *choice {
 	key := selectionKey(s)
 	if c := n.choices[key]; c != nil {
@@ -209,7 +213,7 @@ func (n *namespace) choose(s labels.Selector) *choice {
 	return c
 }
 
-// forget drops a choice that nobody has any more.
+// dropIfUnused removes a selection that has no users and is not retained.
 func (n *namespace) forget(c *choice) {
 	if len(c.users) == 0 && !c.kept {
 		delete(n.choices, c.key)

@@ -8,39 +8,39 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Objects are all objects of the hub that a Program is built from, in any
-// order. They are not changed, and must not be while a Builder has them.
+// Objects holds the hub objects to translate, in any order. They must not be modified during
+// translation.
 type Objects struct {
 	LoadBalancers []*clusterv1.LoadBalancer
 	TargetGroups  []*v1alpha1.TargetGroup
 	Classes       []*v1alpha1.LoadBalancerClass
 	Addresses     []*v1alpha1.Address
 	Tenants       []*v1alpha1.Tenant
-	// Names are what names of targets stand for.
+	// Names maps the DNS names of targets to their addresses.
 	Names map[string][]netip.Addr
 }
 
-// Options say for whom is built.
+// Options describes the proxy for which a configuration is built.
 type Options struct {
-	// ProxyPool is this proxy's pool: other pools' LoadBalancers and Addresses are not ours.
+	// ProxyPool is the proxy's pool. LoadBalancers and Addresses of other pools are ignored.
 	ProxyPool string
-	// Addresses are this host's own, on which what is granted on all hosts' is served.
+	// Addresses are the host's IP addresses. Ports from a proxyHosts address pool are served on them.
 	Addresses []netip.Addr
-	// Zone is this proxy's; empty: none, and no zone is preferred.
+	// Zone is the proxy's topology zone. If it is empty, no zone is preferred.
 	Zone string
-	// Check is the data plane's; nil: it can express everything. It names LoadBalancers, whole or by port.
+	// Check returns the LoadBalancers and ports that the data plane does not support. It may be nil.
 	Check func(*lb.Snapshot) []lb.Problem
-	// LastGood is what was served last; what Check refuses keeps the form that it has there.
+	// LastGood is the last applied configuration. Frontends that Check rejects fall back to it.
 	LastGood *lb.Program
 }
 
-// Whole builds the Program of all objects at once. It depends on its
-// arguments alone, whatever their order. Health is left nil.
+// Build translates all objects at once. The result does not depend on their order, and its Health
+// field is nil.
 func Whole(o Objects, opts Options) *lb.Program {
 	return New(opts).fill(o)
 }
 
-// fill sets all objects.
+// setAll adds all objects and returns the resulting configuration.
 func (b *Builder) fill(o Objects) *lb.Program {
 	b.SetNames(o.Names)
 	for _, x := range o.Classes {

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// findings collects the Problems of one object.
+// validator collects the problems of one object.
 type findings struct {
 	object   lb.ObjectRef
 	problems []lb.Problem
@@ -30,10 +30,10 @@ func (f *findings) add(e lb.Effect, field, reason, message string) {
 	f.problems = append(f.problems, lb.Problem{Object: f.object, Field: field, Reason: reason, Message: message, Effect: e})
 }
 
-// maxMessage is what a status and a ProxyReport take. What tenants wrote is quoted in messages.
+// maxMessage is the API's limit on message length, in bytes. Messages can quote long user input.
 const maxMessage = 1024
 
-// port collects what concerns one port.
+// forPort returns a new validator for one port of the object.
 func (f *findings) port(p clusterv1.Port) *findings {
 	o := f.object
 	o.Port, o.Protocol = portNumber(p.Port), protocol(p)
@@ -45,8 +45,8 @@ func (f *findings) sorted() []lb.Problem {
 	return f.problems
 }
 
-// Refusal is the Problem that keeps a port of a LoadBalancer from being
-// served, the whole LoadBalancer's first; false: none does.
+// PortRejection returns the problem that rejects a port, if any. A rejection of the whole
+// LoadBalancer takes precedence.
 func Refusal(problems []lb.Problem, p clusterv1.Port) (lb.Problem, bool) {
 	if whole, ok := RefusalOfAll(problems); ok {
 		return whole, true
@@ -60,7 +60,7 @@ func Refusal(problems []lb.Problem, p clusterv1.Port) (lb.Problem, bool) {
 	return lb.Problem{}, false
 }
 
-// RefusalOfAll is the Problem that keeps the whole LoadBalancer from being served; false: none does.
+// Rejection returns the problem that rejects the whole LoadBalancer, if any.
 func RefusalOfAll(problems []lb.Problem) (lb.Problem, bool) {
 	for _, x := range problems {
 		if x.Effect == lb.Refused && x.Object.Kind == lb.KindLoadBalancer && x.Object.Port == 0 && x.Object.Protocol == "" {
@@ -70,7 +70,7 @@ func RefusalOfAll(problems []lb.Problem) (lb.Problem, bool) {
 	return lb.Problem{}, false
 }
 
-// portNumber is p as the model has it; 0 where it is none.
+// portNumber converts p to a uint16. It returns 0 if p is out of range.
 func portNumber(p int32) uint16 {
 	if p < 1 || p > 65535 {
 		return 0
@@ -78,7 +78,7 @@ func portNumber(p int32) uint16 {
 	return uint16(p)
 }
 
-// protocol is the port's with its default.
+// protocol returns the port's protocol, which defaults to TCP.
 func protocol(p clusterv1.Port) lb.Protocol {
 	if p.Protocol == "" {
 		return lb.TCP

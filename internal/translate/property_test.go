@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// said is a Program as values, for comparing.
+// flatConfig is a Config without pointers, for comparison and printing.
 type said struct {
 	Listeners []lb.Listener
 	Frontends map[string][]lb.Frontend
@@ -48,7 +48,7 @@ func say(p *lb.Program) said {
 	return s
 }
 
-// mustBeSound fails unless p keeps what the model promises.
+// checkInvariants fails the test if p violates an invariant of lb.Config.
 func mustBeSound(t rapid.TB, p *lb.Program) {
 	frontends := 0
 	for id, s := range p.Tenants {
@@ -64,7 +64,7 @@ func mustBeSound(t rapid.TB, p *lb.Program) {
 		frontends += len(s.Frontends)
 		pools, groups := map[lb.PoolID]bool{}, map[lb.GroupID]bool{}
 		if !slices.IsSortedFunc(s.Absent, lb.Absent.Compare) {
-			t.Fatalf("absent targets of %s are not sorted", id)
+			t.Fatalf("unresolved targets of %s are not sorted", id)
 		}
 		for _, f := range s.Frontends {
 			pool := s.Pools[f.Pool]
@@ -85,19 +85,19 @@ func mustBeSound(t rapid.TB, p *lb.Program) {
 			family, _, _ := parseGroupID(gid)
 			for _, m := range g.Members {
 				if keys[m.Key()] || familyOf(m.Address) != family || m.Address.Is4In6() {
-					t.Fatalf("%s: member %+v of %s", id, m, gid)
+					t.Fatalf("%s: duplicate or invalid target %+v in %s", id, m, gid)
 				}
 				keys[m.Key()] = true
 			}
 			if !slices.IsSortedFunc(g.Members, func(a, b lb.Member) int { return a.Key().Compare(b.Key()) }) {
-				t.Fatalf("%s: members of %s are not sorted", id, gid)
+				t.Fatalf("%s: targets of %s are not sorted", id, gid)
 			}
 		}
 	}
 	sockets := map[lb.Socket]bool{}
 	for i, l := range p.Listeners {
 		if sockets[l.Socket] {
-			t.Fatalf("%s is there twice", l.Socket)
+			t.Fatalf("duplicate listener %s", l.Socket)
 		}
 		sockets[l.Socket] = true
 		if i > 0 && p.Listeners[i-1].Socket.Compare(l.Socket) >= 0 {
@@ -106,10 +106,10 @@ func mustBeSound(t rapid.TB, p *lb.Program) {
 		for _, id := range l.Frontends {
 			s := p.Tenants[id.Tenant]
 			if s == nil {
-				t.Fatalf("%s is for nobody", l.Socket)
+				t.Fatalf("listener %s refers to an unknown tenant", l.Socket)
 			}
 			if _, ok := findFrontend(s, id); !ok || id.Socket() != l.Socket {
-				t.Fatalf("%s is for %v", l.Socket, id)
+				t.Fatalf("listener %s refers to missing or mismatched frontend %v", l.Socket, id)
 			}
 			frontends--
 		}
@@ -119,7 +119,8 @@ func mustBeSound(t rapid.TB, p *lb.Program) {
 	}
 }
 
-// mustRestrict fails unless the sources are of the frontend's family, masked, sorted and apart.
+// checkSources verifies that the source ranges match the frontend's IP family and are masked,
+// sorted and disjoint.
 func mustRestrict(t rapid.TB, f *lb.Frontend) {
 	for i, p := range f.Sources {
 		if p != p.Masked() || familyOf(p.Addr()) != familyOf(f.ID.Address) || p.Bits() == 0 {
@@ -133,7 +134,7 @@ func mustRestrict(t rapid.TB, f *lb.Frontend) {
 
 func drawHub(t *rapid.T, most int) hub {
 	h := hub{}
-	if rapid.Bool().Draw(t, "begin well") {
+	if rapid.Bool().Draw(t, "start valid") {
 		h = goodHub()
 	}
 	for range rapid.IntRange(0, most).Draw(t, "objects") {
@@ -186,7 +187,7 @@ func stepByStep(t *rapid.T) {
 		case n < 9:
 			delete(h, keyOf(o))
 			b.Delete(o)
-		default: // what was built so far is what is served
+		default: // Simulate applying the current configuration.
 			opts.LastGood = b.Program()
 			b.SetLastGood(opts.LastGood)
 			last = opts.LastGood
@@ -201,22 +202,22 @@ func stepByStep(t *rapid.T) {
 		whole := New(opts)
 		want := whole.fill(objects)
 		if x, y := b.Names(), whole.Names(); !maps.EqualFunc(x, y, slices.Equal[[]string]) {
-			t.Fatalf("step by step it wants the names %v, whole %v", x, y)
+			t.Fatalf("got DNS names %v from the incremental build, want %v", x, y)
 		}
 		if x, y := say(p), say(want); !reflect.DeepEqual(x, y) {
-			t.Fatalf("step by step %+v\nwhole        %+v", x, y)
+			t.Fatalf("incremental build: %+v\nfull build:        %+v", x, y)
 		}
 		if c := lb.Diff(last, p); p != last && c.Empty() && reflect.DeepEqual(say(last), say(p)) {
-			t.Fatal("another Program that says the same")
+			t.Fatal("got a new Config with identical contents, want the same pointer")
 		}
 		if b.Program() != p {
-			t.Fatal("nothing changed, and another Program")
+			t.Fatal("got a new Config without any update, want the same pointer")
 		}
 		last = p
 	}
 }
 
-// What does not change keeps its pointer: then Diff's cost is the change's.
+// lb.Diff relies on pointer equality to skip unchanged parts.
 func TestWhatDoesNotChangeKeepsItsPointer(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := New(Options{ProxyPool: "edge"})
@@ -233,25 +234,24 @@ func TestWhatDoesNotChangeKeepsItsPointer(t *testing.T) {
 			}
 			for _, f := range s.Frontends {
 				if at, ok := findFrontend(was, f.ID); ok && was.Frontends[at] != f && was.Frontends[at].Equal(f) {
-					t.Fatalf("%v is equal, and another", f.ID)
+					t.Fatalf("%v is unchanged but has a new pointer", f.ID)
 				}
 			}
 			for k, p := range s.Pools {
 				if o := was.Pools[k]; o != nil && o != p && o.Equal(p) {
-					t.Fatalf("%v is equal, and another", k)
+					t.Fatalf("%v is unchanged but has a new pointer", k)
 				}
 			}
 			for k, g := range s.Groups {
 				if o := was.Groups[k]; o != nil && o != g && o.Equal(g) {
-					t.Fatalf("%v is equal, and another", k)
+					t.Fatalf("%v is unchanged but has a new pointer", k)
 				}
 			}
 		}
 	})
 }
 
-// One object more, however broken, leaves other LoadBalancers as they are, but
-// for those whose targets or class it is.
+// Adding a LoadBalancer, even an invalid one, must not change the frontends of the others.
 func TestABrokenObjectCostsOnlyItself(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := drawHub(t, 30)

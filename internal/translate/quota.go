@@ -11,16 +11,19 @@ import (
 	"fairlead.dev/fairlead/internal/policy"
 )
 
-// Admission says which targets of one namespace are left out, for its Tenant may not have so many. The zero value leaves out none.
+// Admission records the targets of a namespace that exceed the Tenant's quota. The zero value
+// admits all targets.
 type Admission struct {
 	bound  int
-	beyond map[string]bool // by countsAs
+	beyond map[string]bool // keyed by quotaKey
 }
 
-// Admit judges all TargetGroups of a Tenant's namespace, in any order, by the Tenant's spec.quota.targets; tenant is nil for a namespace of
-// none. What counts is a UID with its addresses, in however many groups it is. As long as there are no more than the quota allows, all are
-// admitted. Else those are that the status.withinQuota of a group lists, however many they are: what is served stays, also when the quota
-// is lowered. The others are while there is room, in the order of the groups' age, then name, then of the targets in the group.
+// Admit applies the Tenant's spec.quota.targets to all TargetGroups of its namespace. A nil tenant
+// has no quota. A target with the same UID and addresses in several groups counts once.
+//
+// Targets listed in a group's status.withinQuota are always admitted, so lowering the quota does
+// not interrupt traffic. Other targets fill the remaining quota in order of group age, group name
+// and position in the group.
 func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	if tenant == nil || tenant.Spec.Quota == nil || tenant.Spec.Quota.Targets == nil {
 		return Admission{}
@@ -60,8 +63,9 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	return a
 }
 
-// listedIn are the targets that a group's status lists. All are where a manager saw targets that lists none, of the version before or
-// because the namespace was no Tenant's: they are served.
+// previouslyAdmitted returns the keys in a group's status.withinQuota. If the status counts targets
+// but has no quota information, all targets count as admitted. Such a status comes from an older
+// manager, or from before the namespace had a Tenant.
 func listedIn(g *v1alpha1.TargetGroup) map[string]bool {
 	s := &g.Status
 	listed := make(map[string]bool, len(s.WithinQuota))
@@ -76,7 +80,7 @@ func listedIn(g *v1alpha1.TargetGroup) map[string]bool {
 	return listed
 }
 
-// CountTargets returns how many targets the TargetGroups of a namespace have by the count of spec.quota.targets.
+// CountTargets returns the number of distinct targets that count toward spec.quota.targets.
 func CountTargets(groups []*v1alpha1.TargetGroup) int {
 	seen := map[string]bool{}
 	for _, g := range groups {
@@ -87,7 +91,8 @@ func CountTargets(groups []*v1alpha1.TargetGroup) int {
 	return len(seen)
 }
 
-// Within returns what the status.withinQuota of a group says: those of its targets that are admitted, sorted, each once.
+// AdmittedKeys returns the sorted, unique keys of a group's admitted targets, for
+// status.withinQuota.
 func (a Admission) Within(g *v1alpha1.TargetGroup) []string {
 	var out []string
 	for i := range g.Spec.Targets {
@@ -99,7 +104,7 @@ func (a Admission) Within(g *v1alpha1.TargetGroup) []string {
 	return slices.Compact(out)
 }
 
-// Beyond counts the targets of a group that are left out.
+// CountOverQuota returns the number of targets in a group that exceed the quota.
 func (a Admission) Beyond(g *v1alpha1.TargetGroup) int {
 	n := 0
 	for i := range g.Spec.Targets {
@@ -110,17 +115,18 @@ func (a Admission) Beyond(g *v1alpha1.TargetGroup) int {
 	return n
 }
 
-// LeavesOut tells whether target i of a group is beyond the quota.
+// Excludes reports whether target i of a group exceeds the quota.
 func (a Admission) LeavesOut(g *v1alpha1.TargetGroup, i int) bool {
 	return len(a.beyond) > 0 && a.beyond[countsAs(&g.Spec.Targets[i])]
 }
 
-// equal says that both leave out the same, and say the same of it.
+// equal reports whether a and o exclude the same targets with the same message, which quotes the
+// limit.
 func (a Admission) equal(o Admission) bool {
 	return maps.Equal(a.beyond, o.beyond) && (a.bound == o.bound || len(a.beyond) == 0)
 }
 
-// concerns says that two verdicts differ on a group, or in what they say of it.
+// differsFor reports whether a and o produce different targets or messages for a group.
 func (a Admission) concerns(o Admission, g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
 		if was, is := a.LeavesOut(g, i), o.LeavesOut(g, i); was != is || is && a.bound != o.bound {
@@ -130,7 +136,8 @@ func (a Admission) concerns(o Admission, g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// countsAs is what a target counts as: its UID with the addresses that are sent to.
+// quotaKey identifies a target for quota purposes by its UID and the addresses that receive
+// traffic.
 func countsAs(t *v1alpha1.Target) string {
 	switch v4, v6 := t.IPs(); {
 	case v4.IsValid() && v6.IsValid():

@@ -16,7 +16,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// groupOf has targets like n1: with the UID n1 and the address 10.0.0.1, or that after a slash.
+// groupOf returns a TargetGroup. Target "n1" has UID n1 and address 10.0.0.1, and "n1/ADDRESS"
+// overrides the address. listed names the targets in status.withinQuota.
 func groupOf(name string, age int64, listed string, targets ...string) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: name, CreationTimestamp: metav1.Unix(100-age, 0), Labels: map[string]string{"app": "web"}}}
 	for _, x := range targets {
@@ -32,7 +33,6 @@ func groupOf(name string, age int64, listed string, targets ...string) *v1alpha1
 	return g
 }
 
-// seen is a group of which a manager has said so many members.
 func seen(targets int32, g *v1alpha1.TargetGroup) *v1alpha1.TargetGroup {
 	g.Status.TargetCount = targets
 	return g
@@ -45,29 +45,29 @@ func boundTo(n int32) *v1alpha1.Tenant {
 	return t
 }
 
-// What is beyond a Tenant's quota is sent nothing, whichever proxy looks; what is served stays, whatever comes or becomes of the quota.
+// Targets over the quota get no traffic, but previously admitted targets always keep theirs.
 func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 	type groups = []*v1alpha1.TargetGroup
 	for _, c := range []struct {
 		name   string
 		groups groups
 		bound  int32
-		want   string // UIDs that are sent to
+		want   string // UIDs that receive traffic
 		beyond int
 	}{
 		{"as many as allowed", groups{groupOf("x", 1, "", "n1", "n2")}, 2, "n1 n2", 0},
-		{"nothing is allowed, and nothing was served", groups{groupOf("x", 1, "", "n1", "n2")}, 0, "", 2},
-		{"nobody has judged yet: the first of the oldest", groups{groupOf("x", 1, "", "n1", "n2"), groupOf("y", 2, "", "n4", "n3")}, 3, "n1 n3 n4", 1},
-		{"what is served stays before what comes", groups{groupOf("x", 1, "n2 n3", "n1", "n2", "n3")}, 2, "n2 n3", 1},
-		{"in an older group too", groups{groupOf("x", 1, "n2 n3", "n2", "n3"), groupOf("y", 2, "", "n1")}, 2, "n2 n3", 1},
+		{"zero quota", groups{groupOf("x", 1, "", "n1", "n2")}, 0, "", 2},
+		{"no status: oldest group first", groups{groupOf("x", 1, "", "n1", "n2"), groupOf("y", 2, "", "n4", "n3")}, 3, "n1 n3 n4", 1},
+		{"admitted targets precede new ones", groups{groupOf("x", 1, "n2 n3", "n1", "n2", "n3")}, 2, "n2 n3", 1},
+		{"new target in an older group", groups{groupOf("x", 1, "n2 n3", "n2", "n3"), groupOf("y", 2, "", "n1")}, 2, "n2 n3", 1},
 		{"the quota was lowered", groups{groupOf("x", 1, "n1 n2 n3", "n1", "n2", "n3", "n4")}, 1, "n1 n2 n3", 1},
-		{"and one has gone", groups{groupOf("x", 1, "n1 n2 n3", "n2", "n3", "n4")}, 1, "n2 n3", 1},
-		{"there is room again", groups{groupOf("x", 1, "n1 n2", "n2", "n3")}, 2, "n2 n3", 0},
-		{"of two that come, one", groups{groupOf("x", 1, "n1 n2", "n2", "n4", "n3")}, 2, "n2 n4", 1},
-		{"seen by a manager that lists nothing", groups{seen(2, groupOf("x", 1, "", "n1", "n2")), groupOf("y", 2, "", "n3")}, 1, "n1 n2", 1},
-		{"seen empty", groups{seen(0, groupOf("x", 1, "", "n1", "n2"))}, 1, "n1", 1},
-		{"one node of several Services is one", groups{groupOf("x", 1, "", "n1", "n2"), groupOf("y", 2, "", "n2", "n1"), groupOf("z", 3, "", "n1")}, 2, "n1 n2", 0},
-		{"one UID is no way to have many", groups{groupOf("x", 1, "n1", "n1"), groupOf("y", 2, "", "n1/10.0.0.7"), groupOf("z", 3, "", "n1/10.0.0.8")}, 1, "n1", 2},
+		{"lowered quota and a removed target", groups{groupOf("x", 1, "n1 n2 n3", "n2", "n3", "n4")}, 1, "n2 n3", 1},
+		{"removal frees quota", groups{groupOf("x", 1, "n1 n2", "n2", "n3")}, 2, "n2 n3", 0},
+		{"one of two new targets fits", groups{groupOf("x", 1, "n1 n2", "n2", "n4", "n3")}, 2, "n2 n4", 1},
+		{"status without quota information", groups{seen(2, groupOf("x", 1, "", "n1", "n2")), groupOf("y", 2, "", "n3")}, 1, "n1 n2", 1},
+		{"status with no targets", groups{seen(0, groupOf("x", 1, "", "n1", "n2"))}, 1, "n1", 1},
+		{"shared Node counts once", groups{groupOf("x", 1, "", "n1", "n2"), groupOf("y", 2, "", "n2", "n1"), groupOf("z", 3, "", "n1")}, 2, "n1 n2", 0},
+		{"same UID with different addresses", groups{groupOf("x", 1, "n1", "n1"), groupOf("y", 2, "", "n1/10.0.0.7"), groupOf("z", 3, "", "n1/10.0.0.8")}, 1, "n1", 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := hub{}
@@ -90,7 +90,7 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 			}
 			slices.Sort(got)
 			if text := strings.Join(got, " "); text != c.want {
-				t.Errorf("sent to %q, want %q", text, c.want)
+				t.Errorf("got targets %q, want %q", text, c.want)
 			}
 			var beyond []lb.Problem
 			for _, p := range s.Problems {
@@ -99,7 +99,7 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 				}
 			}
 			if len(beyond) != c.beyond {
-				t.Errorf("%d are said to be left out, want %d: %+v", len(beyond), c.beyond, beyond)
+				t.Errorf("got %d quota problems, want %d: %+v", len(beyond), c.beyond, beyond)
 			}
 			for _, p := range beyond {
 				if p.Object.Kind != lb.KindTargetGroup || !strings.HasPrefix(p.Field, "spec.targets[") || !strings.Contains(p.Message, "spec.quota.targets") || p.Effect != lb.ServedWithout {
@@ -110,7 +110,7 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 	}
 }
 
-// However the objects stand: no more are sent to than the quota allows, or than were, and none that was is left out.
+// Admit never drops a previously admitted target, and admits new ones only up to the quota.
 func TestTheQuotaOfTargetsHolds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var groups []*v1alpha1.TargetGroup
@@ -135,24 +135,23 @@ func TestTheQuotaOfTargetsHolds(t *testing.T) {
 		}
 		maps.DeleteFunc(listed, func(_ string, is bool) bool { return !is })
 		if most := min(max(bound, len(listed)), len(all)); len(within) != most || CountTargets(groups) != len(all) {
-			t.Fatalf("%d are within, want %d; %d of %d", len(within), most, CountTargets(groups), len(all))
+			t.Fatalf("got %d admitted, want %d; got %d in total, want %d", len(within), most, CountTargets(groups), len(all))
 		}
 		for key := range listed {
 			if !within[key] {
-				t.Fatalf("%s was served and is left out", key)
+				t.Fatalf("previously admitted target %s is excluded", key)
 			}
 		}
-		for _, g := range groups { // and what is said then changes nothing
+		for _, g := range groups { // Writing the result to the status must not change it.
 			g.Status.WithinQuota, g.Status.BeyondQuota = a.Within(g), int32(a.Beyond(g))
 		}
 		slices.Reverse(groups)
 		if again := Admit(groups, tenant); !again.equal(a) {
-			t.Fatalf("judged again it is %v, and was %v", again, a)
+			t.Fatalf("second Admit returned %v, want %v", again, a)
 		}
 	})
 }
 
-// A target counts by what is sent to.
 func TestATargetCountsByWhatIsSentTo(t *testing.T) {
 	for want, addresses := range map[string][]string{
 		"u/10.0.0.1":                            {"10.0.0.1", "10.0.0.2"},

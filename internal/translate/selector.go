@@ -21,34 +21,36 @@ const (
 	kindNode        = string(lifecycle.Nodes)
 )
 
-// Resolved is the kind of the objects from which the manager resolves a LoadBalancer's targets into TargetGroups, be they Machines or
-// Nodes; "": it selects TargetGroups, or why says why they aren't resolved, and what to do. class is the LoadBalancer's, nil if that doesn't
-// exist; tenant is its namespace's, nil if that has none.
+// ResolvedKind returns the kind, Machine or Node, from which the manager generates the TargetGroups
+// of l. kind is empty if l selects TargetGroups directly or may not use its target kind. In the
+// latter case, why holds the cause and the fix. class and tenant may be nil.
 func Resolved(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) (kind lifecycle.Kind, why string) {
 	kind = lifecycle.KindOf(targetKind(l))
 	switch {
 	case kind == "":
 		return "", ""
 	case tenant != nil:
-		// Whoever writes LoadBalancers there could hold Machines, mark the hub's Nodes, and read of both.
-		return "", fmt.Sprintf("in a Tenant's namespace %ss are not resolved: select TargetGroups, or make it in a namespace of no Tenant", kind)
+		// Otherwise a tenant could block Machine deletion, annotate the hub's Nodes, and learn about
+		// both.
+		return "", fmt.Sprintf("%s targets are not allowed in a Tenant's namespace; select TargetGroups, or use a namespace without a Tenant", kind)
 	case class == nil:
 	case BackendOfClass(class).Type == BackendUnknown:
-		return "", fmt.Sprintf("%ss are resolved for classes with proxy, service, infrastructureTemplate or hooksOnly alone: use one, or select TargetGroups", kind)
+		return "", fmt.Sprintf("%s targets require a class with proxy, service, infrastructureTemplate or hooksOnly; use such a class, or select TargetGroups", kind)
 	case BackendOfClass(class).Health == HealthFromAnnotations && kind == lifecycle.Nodes:
-		return "", "with hooksOnly somebody else's load balancer is told of Machines, and Nodes have no hooks: use another class"
+		return "", "a hooksOnly class supports only Machine targets, not Nodes; use another class"
 	}
 	return kind, ""
 }
 
-// OfMachines says that a LoadBalancer's targets are Machines, whatever else keeps them from being resolved.
+// TargetsMachines reports whether l requests Machine targets, whether or not they are allowed.
 func OfMachines(l *clusterv1.LoadBalancer) bool { return targetKind(l) == kindMachine }
 
-// KindOf is the kind of a LoadBalancer's targets that would be resolved, whatever else keeps them from being so; "": it selects TargetGroups.
+// KindOf returns the target kind that l requests, whether or not it is allowed. It returns ""
+// unless the kind is Machine or Node.
 func KindOf(l *clusterv1.LoadBalancer) lifecycle.Kind { return lifecycle.KindOf(targetKind(l)) }
 
-// targetKind is the kind of the LoadBalancer's targets with its default;
-// unknown ones as they are written, with their group.
+// targetKind returns the target kind of l after defaulting. Unknown kinds are returned as
+// kind.group.
 func targetKind(l *clusterv1.LoadBalancer) string {
 	if k := l.Spec.TargetKind; k != nil && k.Kind != "" {
 		switch {
@@ -65,7 +67,7 @@ func targetKind(l *clusterv1.LoadBalancer) string {
 	return kindTargetGroup
 }
 
-// UnknownKind is what a LoadBalancer calls the kind of its targets, where that is none; "": it is one.
+// UnknownKind returns the target kind of l if it is not a supported kind, and "" otherwise.
 func UnknownKind(l *clusterv1.LoadBalancer) string {
 	if kind := targetKind(l); kind != kindTargetGroup && lifecycle.KindOf(kind) == "" {
 		return kind
@@ -73,14 +75,13 @@ func UnknownKind(l *clusterv1.LoadBalancer) string {
 	return ""
 }
 
-// Selector says which TargetGroups of its namespace a LoadBalancer sends to:
-// those that spec.selector selects, or for targets of another kind those that
-// were generated for it. An empty selector selects nothing.
+// Selector returns the selector for the TargetGroups of l. For Machine and Node targets, it matches
+// the groups generated for l. Otherwise it is spec.selector, which matches nothing if empty.
 func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	s := l.Spec.Selector
 	empty := s == nil || len(s.MatchLabels)+len(s.MatchExpressions) == 0
 	if targetKind(l) != kindTargetGroup {
-		// Whoever resolves them looks at it, and a proxy doesn't.
+		// Only validate spec.selector here. The manager applies it to Machines or Nodes.
 		if _, err := metav1.LabelSelectorAsSelector(s); err != nil {
 			return labels.Nothing(), err
 		}
@@ -113,8 +114,8 @@ func SelectedGroups(l *clusterv1.LoadBalancer, groups []*v1alpha1.TargetGroup) [
 	})
 }
 
-// A selection's key is its selector as text, the same for equal selectors.
-// nothingKey is that of the one that selects nothing.
+// nothingKey is the key of the selector that matches nothing. Other selectors use their canonical
+// string form.
 const nothingKey = ""
 
 func selectionKey(s labels.Selector) string {
@@ -132,7 +133,8 @@ func parseSelectionKey(key string) (labels.Selector, error) {
 	return labels.Parse(key)
 }
 
-// pair is one label that the selector demands, as key=value, so that candidates are found by index; "" if there is none.
+// requiredLabel returns one key=value label that the selector requires, for index lookups, or "" if
+// there is none.
 func pair(s labels.Selector) string {
 	reqs, _ := s.Requirements()
 	for _, r := range reqs {
@@ -146,7 +148,7 @@ func pair(s labels.Selector) string {
 	return ""
 }
 
-// groupID names the Group of a family's members that a selection selects.
+// groupID returns the ID of the Group for a selector and an IP family.
 func groupID(f family, selectionKey string) lb.GroupID {
 	return lb.GroupID(string(f.name()) + ":" + selectionKey)
 }

@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestEndpointsOf: what no EndpointSlice can hold is left out with a reason, whatever a Tenant's ranges say; the others stay.
+// Addresses that are invalid in an EndpointSlice are omitted and reported, even if the Tenant
+// allows them.
 func TestEndpointsOf(t *testing.T) {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0"}}
 	for i, a := range [][]string{{"10.0.0.1", "fd00::1"}, {"127.0.0.1"}, {"169.254.1.1"}, {"::1"}, {"lb.cloud.example.com"}, {"192.0.2.1"}, {"0.0.0.0"}, {"10.0.0.2"}} {
@@ -41,7 +42,7 @@ func addressesOf(ms []lb.Member) []string {
 	return out
 }
 
-// TestOthersAreNoProxys: what came to be served by a Service or a provider gives proxies nothing, though the ledger still has its grants.
+// Proxies stop serving a LoadBalancer that moves to another backend, even while its Address exists.
 func TestOthersAreNoProxys(t *testing.T) {
 	for name, turn := range map[string]func(b *Builder, l *clusterv1.LoadBalancer){
 		"a Service": func(b *Builder, _ *clusterv1.LoadBalancer) { b.Set(ofService(goodClass())) },

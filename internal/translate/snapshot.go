@@ -8,12 +8,12 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// delta is what changed of a namespace since its last Snapshot.
+// delta holds the changes to a namespace since its last Snapshot.
 type delta struct {
-	// frontends by LoadBalancer, sorted by its name.
+	// frontends is sorted by LoadBalancer name.
 	frontends []frontendDelta
 	pools     []poolDelta
-	// groups are the choices of which a Group changed, or came into use or out of it.
+	// groups holds the selections whose targets or users changed.
 	groups   []*choice
 	problems bool
 }
@@ -25,7 +25,7 @@ type frontendDelta struct {
 
 type poolDelta struct{ old, next []*lb.Pool }
 
-// move counts a LoadBalancer's way from one choice to another, with or without pools of each family.
+// move updates the reference counts when a LoadBalancer changes its selection or its IP families.
 func (d *delta) move(n *namespace, from, to *choice, name string, had, has byFamily[bool]) {
 	if from == to && had == has {
 		return
@@ -51,7 +51,7 @@ func (d *delta) move(n *namespace, from, to *choice, name string, had, has byFam
 	}
 }
 
-// rebuild makes base anew where something changed in it.
+// rebuild applies d to n.base, copying only the parts that change.
 func (n *namespace) rebuild(d delta) {
 	old := n.base
 	if old == nil {
@@ -117,7 +117,8 @@ func spliceFrontends(old []*lb.Frontend, ds []frontendDelta) []*lb.Frontend {
 	return append(out, old...)
 }
 
-// patchGroups is old with the choices as they are now, which are there while they are served; nil: it is the same.
+// patchGroups returns a copy of old with the changed selections updated and the unused ones
+// removed. It returns nil if nothing changed.
 func patchGroups(old map[lb.GroupID]*lb.Group, changed []*choice) map[lb.GroupID]*lb.Group {
 	var out map[lb.GroupID]*lb.Group
 	for _, c := range changed {
@@ -144,7 +145,7 @@ func patchGroups(old map[lb.GroupID]*lb.Group, changed []*choice) map[lb.GroupID
 	return out
 }
 
-// problems of all objects of the namespace.
+// problems returns the sorted validation problems and proxy-specific problems of the namespace.
 func (n *namespace) problems() (problems, refused []lb.Problem) {
 	for _, l := range n.loadBalancers {
 		problems = append(problems, l.problems...)

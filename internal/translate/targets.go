@@ -10,14 +10,15 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// reach says where a namespace's targets may lie.
+// allowlist holds the CIDRs that a namespace's targets may use.
 type reach struct {
-	// unbound is the hub operator's: anywhere.
+	// unrestricted is true for a namespace without a Tenant.
 	unbound  bool
 	prefixes []netip.Prefix
 }
 
-// reachOf is the Tenant's; that of a namespace of no Tenant if it is nil. CIDRs that don't parse admit nothing.
+// allowlistFor returns the allowlist of a Tenant, skipping invalid CIDRs. A nil tenant is
+// unrestricted.
 func reachOf(tenant *v1alpha1.Tenant) reach {
 	if tenant == nil {
 		return reach{unbound: true}
@@ -31,7 +32,7 @@ func reachOf(tenant *v1alpha1.Tenant) reach {
 	return r
 }
 
-// ValidateTenant judges a Tenant's own spec.
+// ValidateTenant returns the problems in a Tenant's spec.
 func ValidateTenant(tenant *v1alpha1.Tenant) []lb.Problem {
 	if tenant == nil {
 		return nil
@@ -40,7 +41,7 @@ func ValidateTenant(tenant *v1alpha1.Tenant) []lb.Problem {
 	for i, s := range tenant.Spec.TargetCIDRs {
 		p, err := netip.ParsePrefix(s)
 		if err != nil || p.Addr().Is4In6() {
-			f.without(fmt.Sprintf("spec.targetCIDRs[%d]", i), clusterv1.ReasonInvalid, "%q is no CIDR, it admits no target: write it as 10.1.0.0/16", s)
+			f.without(fmt.Sprintf("spec.targetCIDRs[%d]", i), clusterv1.ReasonInvalid, "%q is not a valid CIDR and is ignored; use a CIDR such as 10.1.0.0/16", s)
 		}
 	}
 	return f.sorted()
@@ -55,16 +56,17 @@ func (r reach) admits(a netip.Addr) bool {
 	})
 }
 
-// special addresses are the proxy's own loopback and a cloud's metadata services: a wide range does not mean them.
+// isSensitive reports whether a is a loopback, link-local or cloud metadata address. A broad CIDR
+// such as 0.0.0.0/0 does not allow these.
 func special(a netip.Addr) bool {
 	switch a {
-	case netip.AddrFrom4([4]byte{168, 63, 129, 16}), // Azure's
-		netip.AddrFrom4([4]byte{100, 100, 100, 200}): // Alibaba's
+	case netip.AddrFrom4([4]byte{168, 63, 129, 16}), // Azure
+		netip.AddrFrom4([4]byte{100, 100, 100, 200}): // Alibaba Cloud
 		return true
 	}
 	switch netip.PrefixFrom(a, 32).Masked().Addr() {
-	case netip.AddrFrom16([16]byte{0xfd, 0x00, 0x0e, 0xc2}), // AWS's fd00:ec2::/32
-		netip.AddrFrom16([16]byte{0xfd, 0x20, 0x00, 0xce}): // Google's fd20:ce::/32
+	case netip.AddrFrom16([16]byte{0xfd, 0x00, 0x0e, 0xc2}), // AWS, fd00:ec2::/32
+		netip.AddrFrom16([16]byte{0xfd, 0x20, 0x00, 0xce}): // Google Cloud, fd20:ce::/32
 		return true
 	}
 	if inner := embedded(a); inner.IsValid() {
@@ -73,8 +75,8 @@ func special(a netip.Addr) bool {
 	return a.IsLoopback() || a.IsLinkLocalUnicast()
 }
 
-// embedded is the IPv4 address that a translator or a tunnel on the way makes of an IPv6 address; the zero one: none.
-// RFC 6052's 64:ff9b::/96, 6to4's 2002::/16, and ::/96, which is neither :: nor ::1.
+// embeddedIPv4 returns the IPv4 address in a NAT64 (64:ff9b::/96), 6to4 (2002::/16) or
+// IPv4-compatible (::/96, except ::1) address. Otherwise it returns the zero Addr.
 func embedded(a netip.Addr) netip.Addr {
 	if a.Is4() {
 		return netip.Addr{}
@@ -90,12 +92,12 @@ func embedded(a netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// contains says that a lies in one of the ranges, whether that opens it or not.
+// contains reports whether a is in one of the CIDRs, without the rule for sensitive addresses.
 func (r reach) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// has says that there is a range of the family.
+// hasFamily reports whether any CIDR belongs to the IP family.
 func (r reach) has(f family) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return familyOf(p.Addr()) == f })
 }
@@ -104,22 +106,22 @@ func (r reach) equal(o reach) bool {
 	return r.unbound == o.unbound && slices.Equal(r.prefixes, o.prefixes)
 }
 
-// targetGroup is what was read from one TargetGroup. It is immutable.
+// targetGroup is a parsed TargetGroup. It is immutable.
 type targetGroup struct {
 	object *v1alpha1.TargetGroup
-	// members that may be sent to; sorted, each key once.
+	// targets holds the allowed targets, sorted by key and without duplicates.
 	members byFamily[[]lb.Member]
-	// sendable counts the targets that have an address which may be sent to, or a name.
+	// usableCount is the number of targets with an allowed address or a DNS name.
 	sendable int
-	// names that targets are known by alone, sorted, each once.
+	// names holds the sorted, unique DNS names of targets without an IP address.
 	names []string
-	// absent targets have names that stand for no address which may be sent to, or for others too.
+	// unresolved lists the targets whose DNS name has no usable address, or some unusable ones.
 	absent   []lb.Absent
 	check    *clusterv1.HealthCheck
 	problems []lb.Problem
 }
 
-// sendsLike says that both give their selections the same.
+// equivalent reports whether g and o have the same targets and health check.
 func (g *targetGroup) sendsLike(o *targetGroup) bool {
 	for f := range families {
 		if !slices.Equal(g.members[f], o.members[f]) {
@@ -136,8 +138,8 @@ func equalCheck(a, b *clusterv1.HealthCheck) bool {
 	return checkOf(a, 0) == checkOf(b, 0)
 }
 
-// ValidateTargetGroup judges a TargetGroup in a namespace of a Tenant, or of
-// none if that is nil; a is Admit's word on that namespace. Its Problems cost single targets or fields, never others.
+// ValidateTargetGroup returns the problems of a TargetGroup. Each affects only one target or field.
+// tenant may be nil, and a is the result of Admit.
 func ValidateTargetGroup(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) []lb.Problem {
 	if g == nil {
 		return nil
@@ -145,13 +147,14 @@ func ValidateTargetGroup(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Adm
 	return readTargetGroup(g, reachOf(tenant), a, nil).problems
 }
 
-// Sendable returns how many targets of a TargetGroup may be sent to; it judges as ValidateTargetGroup does, and
-// expects the best of names.
+// CountUsableTargets returns the number of targets that pass validation. It assumes that DNS names
+// resolve to allowed addresses.
 func Sendable(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) int {
 	return readTargetGroup(g, reachOf(tenant), a, nil).sendable
 }
 
-// readTargetGroup reads a TargetGroup whose targets lie within r; names are the addresses that names stand for.
+// parseTargetGroup validates a TargetGroup against the allowlist and the quota. names holds the DNS
+// results.
 func readTargetGroup(g *v1alpha1.TargetGroup, r reach, quota Admission, names map[string][]netip.Addr) *targetGroup {
 	f := &findings{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}}
 	f.healthCheck("spec.healthCheck", g.Spec.HealthCheck)
@@ -164,7 +167,7 @@ func readTargetGroup(g *v1alpha1.TargetGroup, r reach, quota Admission, names ma
 			continue
 		}
 		if quota.LeavesOut(g, i) {
-			f.without(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "target %q is beyond the %d that the Tenant may have, it is left out: take others out, or have the hub's operator set a larger spec.quota.targets", t.Name, quota.bound)
+			f.without(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "target %q is ignored because the quota of %d targets is exceeded; remove other targets, or ask the hub's operator to raise the Tenant's spec.quota.targets", t.Name, quota.bound)
 			continue
 		}
 		m.TargetGroup, m.GroupUID = g.Name, string(g.UID)
@@ -186,7 +189,7 @@ func readTargetGroup(g *v1alpha1.TargetGroup, r reach, quota Admission, names ma
 		for _, a := range addresses {
 			m.Address = a
 			if seen[m.Key()] {
-				f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q has the UID and address of an earlier one, it is left out: remove it", m.Name)
+				f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because an earlier target has the same UID and address; remove the duplicate", m.Name)
 				continue
 			}
 			seen[m.Key()] = true
@@ -204,21 +207,22 @@ func readTargetGroup(g *v1alpha1.TargetGroup, r reach, quota Admission, names ma
 
 func targetField(i int, field string) string { return fmt.Sprintf("spec.targets[%d].%s", i, field) }
 
-// member reads one target but for its addresses; false: it gets no traffic, which a Problem says.
+// parseTarget converts all fields of a target except its addresses. If the target is unusable, it
+// records a problem and returns false.
 func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
 	m := lb.Member{UID: t.UID, Name: t.Name, Zone: t.Zone, Weight: int(t.EffectiveWeight()), Ready: t.Ready == nil || *t.Ready, DrainFor: lb.DrainUnset}
 	if t.UID == "" {
-		f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q has no UID, it is left out: set one", t.Name)
+		f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because it has no UID; set one", t.Name)
 		return m, false
 	}
 	switch t.State {
 	case "", v1alpha1.TargetServing, v1alpha1.TargetDraining:
 	default:
-		f.without(targetField(i, "state"), clusterv1.ReasonInvalid, "state %q of target %q is unknown, the target is left out: use Serving or Draining", t.State, t.Name)
+		f.without(targetField(i, "state"), clusterv1.ReasonInvalid, "unknown state %q, so target %q is ignored; use Serving or Draining", t.State, t.Name)
 		return m, false
 	}
 	if w := t.Weight; w != nil && int(*w) != m.Weight {
-		f.without(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of bounds, 1 is used: use 0 to 256", *w, t.Name)
+		f.without(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of range, so 1 is used; use 0 to 256", *w, t.Name)
 	}
 	if d := t.DrainFor; d != nil {
 		f.bounded(targetField(i, "drainFor"), d, 0, maxDuration)
@@ -227,4 +231,10 @@ func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
 		}
 	}
 	return m, true
+}
+
+// TargetFilter returns a function that reports whether the Tenant's targetCIDRs allow an address.
+// It is for backends other than the proxy. A nil tenant allows every address.
+func Reach(tenant *v1alpha1.Tenant) func(netip.Addr) bool {
+	return reachOf(tenant).admits
 }

@@ -16,31 +16,31 @@ func TestOneTarget(t *testing.T) {
 	for name, tt := range map[string]struct {
 		addresses []string
 		change    func(*v1alpha1.Target)
-		want      string // its addresses; "": left out
-		reason    string // "": no Problem
+		want      string // expected addresses, or "" if the target is ignored
+		reason    string // "" if no problem is expected
 	}{
 		"good":                             {addresses: []string{"10.0.0.1"}, want: "10.0.0.1"},
 		"first of each family":             {addresses: []string{"fd00::1", "10.0.0.2", "10.0.0.1", "fd00::2"}, want: "10.0.0.2 fd00::1"},
 		"IPv4-mapped":                      {addresses: []string{"::ffff:10.0.0.1"}, want: "10.0.0.1"},
 		"waiting for its address":          {},
 		"IPv6 only":                        {addresses: []string{"FD00:0::1"}, want: "fd00::1"},
-		"one family's is not allowed":      {addresses: []string{"2001:db8::1", "10.0.0.1"}, want: "10.0.0.1", reason: clusterv1.ReasonTargetNotAllowed},
-		"a name that nobody knows":         {addresses: []string{"gone.example"}},
+		"one family is not allowed":        {addresses: []string{"2001:db8::1", "10.0.0.1"}, want: "10.0.0.1", reason: clusterv1.ReasonTargetNotAllowed},
+		"unresolved name":                  {addresses: []string{"gone.example"}},
 		"a name":                           {addresses: []string{"ELB.example."}, want: "10.0.0.7 10.0.0.8 fd00::7"},
 		"two names":                        {addresses: []string{"elb.example", "gone.example"}, want: "10.0.0.7 10.0.0.8 fd00::7"},
 		"a name, then an address":          {addresses: []string{"elb.example", "10.0.0.1"}, want: "10.0.0.1"},
-		"no name":                          {addresses: []string{"e l b"}, reason: clusterv1.ReasonInvalid},
+		"invalid name":                     {addresses: []string{"e l b"}, reason: clusterv1.ReasonInvalid},
 		"IPv6 loopback":                    {addresses: []string{"::1"}, reason: clusterv1.ReasonTargetNotAllowed},
 		"IPv6 link-local":                  {addresses: []string{"fe80::1"}, reason: clusterv1.ReasonInvalid},
 		"a cloud's metadata over IPv6":     {addresses: []string{"fd00:ec2::254"}, reason: clusterv1.ReasonTargetNotAllowed},
-		"another's over IPv6":              {addresses: []string{"fd20:ce::254"}, reason: clusterv1.ReasonTargetNotAllowed},
-		"another's over IPv4":              {addresses: []string{"100.100.100.200"}, reason: clusterv1.ReasonTargetNotAllowed},
+		"Google Cloud metadata":            {addresses: []string{"fd20:ce::254"}, reason: clusterv1.ReasonTargetNotAllowed},
+		"Alibaba Cloud metadata":           {addresses: []string{"100.100.100.200"}, reason: clusterv1.ReasonTargetNotAllowed},
 		"loopback through NAT64":           {addresses: []string{"64:ff9b::7f00:1"}, reason: clusterv1.ReasonTargetNotAllowed},
 		"a cloud's metadata through NAT64": {addresses: []string{"64:ff9b::a9fe:a9fe"}, reason: clusterv1.ReasonTargetNotAllowed},
 		"another host through NAT64":       {addresses: []string{"64:ff9b::c000:207"}, want: "64:ff9b::c000:207"},
 		"loopback through 6to4":            {addresses: []string{"2002:7f00:1::1"}, reason: clusterv1.ReasonTargetNotAllowed},
 		"loopback, IPv4-compatible":        {addresses: []string{"::127.0.0.1"}, reason: clusterv1.ReasonTargetNotAllowed},
-		"what is beside it":                {addresses: []string{"100.100.100.201"}, want: "100.100.100.201"},
+		"next to a metadata address":       {addresses: []string{"100.100.100.201"}, want: "100.100.100.201"},
 		"zone identifier":                  {addresses: []string{"fe80::1%eth0"}, reason: clusterv1.ReasonInvalid},
 		"zone identifier on a mapped one":  {addresses: []string{"::ffff:10.0.0.1%eth0"}, reason: clusterv1.ReasonInvalid},
 		"unspecified":                      {addresses: []string{"0.0.0.0"}, reason: clusterv1.ReasonInvalid},
@@ -55,9 +55,9 @@ func TestOneTarget(t *testing.T) {
 		"unknown state":                    {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.State = "Dancing" }, reason: clusterv1.ReasonInvalid},
 		"negative weight":                  {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { w := int32(-1); x.Weight = &w }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
 		"negative drainFor":                {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.DrainFor = duration(-1) }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
-		"not an address that nearly is":    {addresses: []string{"10.0.0.256"}, reason: clusterv1.ReasonInvalid},
+		"octet out of range":               {addresses: []string{"10.0.0.256"}, reason: clusterv1.ReasonInvalid},
 		"an address with a leading zero":   {addresses: []string{"010.0.0.1"}, reason: clusterv1.ReasonInvalid},
-		"nothing, written out":             {addresses: []string{""}, reason: clusterv1.ReasonInvalid},
+		"empty address":                    {addresses: []string{""}, reason: clusterv1.ReasonInvalid},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := v1alpha1.Target{Name: "node-1", UID: "u1", Addresses: tt.addresses}

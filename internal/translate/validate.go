@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Ports are the LoadBalancer's, with the default of a control plane's.
+// Ports returns the ports of l. A control plane LoadBalancer defaults to the API server port.
 func Ports(l *clusterv1.LoadBalancer) []clusterv1.Port {
 	if len(l.Spec.Ports) > 0 || l.Spec.Role != clusterv1.RoleControlPlane {
 		return l.Spec.Ports
@@ -24,11 +24,9 @@ func Ports(l *clusterv1.LoadBalancer) []clusterv1.Port {
 	return []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: port, TargetPort: 6443}}
 }
 
-// Validate judges all of a LoadBalancer that can be judged without the ledger
-// and the TargetGroups. class is the one that it names, nil if that doesn't exist;
-// tenant is its namespace's, nil if that has none. The Problems are sorted;
-// Refusal says which of them keeps a port from being served. The manager and every
-// proxy say the same, because both ask here.
+// Validate returns the sorted problems of a LoadBalancer that do not depend on Addresses or
+// TargetGroups. class is nil if it does not exist, and tenant is nil if the namespace has none. The
+// manager and the proxies all call Validate, so they agree on the result.
 func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) []lb.Problem {
 	if l == nil {
 		return nil
@@ -44,28 +42,28 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	return f.sorted()
 }
 
-// class finds what the LoadBalancer's class and Tenant don't allow.
+// validateClassRef checks that the class exists, is valid, and may be used by the Tenant.
 func (f *findings) class(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	name := l.Spec.ClassName
 	if name == "" && class != nil {
 		name = class.Name
 	}
 	if tenant != nil && tenant.Spec.Suspend {
-		f.refuse("metadata.namespace", clusterv1.ReasonSuspended, "Tenant %q is suspended: the hub's operator sets its spec.suspend to false", tenant.Name)
+		f.refuse("metadata.namespace", clusterv1.ReasonSuspended, "tenant %q is suspended; ask the hub's operator to set the Tenant's spec.suspend to false", tenant.Name)
 	}
 	switch {
 	case l.Spec.InfrastructureRef != nil:
 		f.infrastructureRef(l, tenant)
 		return
 	case name == "":
-		f.refuse("spec.className", clusterv1.ReasonNoClass, "no class is named and none is marked as default: name one, or have the hub's operator mark one")
+		f.refuse("spec.className", clusterv1.ReasonNoClass, "no load balancer class is set and there is no default; specify a class, or ask the hub's operator to set a default")
 		return
 	case tenant != nil && len(tenant.Spec.Classes) > 0 && !slices.Contains(tenant.Spec.Classes, name):
-		// Whether the class exists is not for this Tenant to know.
-		f.refuse("spec.className", clusterv1.ReasonClassNotAllowed, "class %q is not among those that the Tenant may use: use one of %q, or ask the hub's operator", name, tenant.Spec.Classes)
+		// Check this first so that the tenant cannot learn which other classes exist.
+		f.refuse("spec.className", clusterv1.ReasonClassNotAllowed, "load balancer class %q is not allowed for this tenant; use one of %q, or ask the hub's operator to allow it", name, tenant.Spec.Classes)
 		return
 	case class == nil:
-		f.refuse("spec.className", clusterv1.ReasonClassNotFound, "class %q doesn't exist: name one that does, or have the hub's operator create it", name)
+		f.refuse("spec.className", clusterv1.ReasonClassNotFound, "load balancer class %q not found; ask the hub's operator to create it, or recreate the load balancer with another class", name)
 		return
 	}
 	for _, p := range ValidateClass(class) {
@@ -74,11 +72,12 @@ func (f *findings) class(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancer
 		}
 	}
 	if tenant != nil && BackendOfClass(class).OperatorOnly {
-		f.refuse("spec.className", clusterv1.ReasonNotSupported, "class %q: provider kinds serve no LoadBalancers of Tenants yet: name a class with proxies or of Services", name)
+		f.refuse("spec.className", clusterv1.ReasonNotSupported, "class %q uses an infrastructure provider, which is not supported for tenants yet; use a class with a proxy or Service backend", name)
 	}
 }
 
-// ValidateClass judges a class. A Refused Problem refuses all its LoadBalancers.
+// ValidateClass returns the problems of a class. If the class is rejected, so are all its
+// LoadBalancers.
 func ValidateClass(class *v1alpha1.LoadBalancerClass) []lb.Problem {
 	if class == nil {
 		return nil
@@ -92,50 +91,50 @@ func ValidateClass(class *v1alpha1.LoadBalancerClass) []lb.Problem {
 	return f.sorted()
 }
 
-// wholeSpec finds what refuses the whole LoadBalancer.
+// validateCriticalFields checks the fields whose errors reject the whole LoadBalancer.
 func (f *findings) wholeSpec(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
 	s := &l.Spec
-	if len(Ports(l)) == 0 && !BackendOf(l, class).ManagesEndpoint { // which knows whether it is a control plane's
-		f.refuse("spec.ports", clusterv1.ReasonNoPorts, "there is no port: add one")
+	if len(Ports(l)) == 0 && !BackendOf(l, class).ManagesEndpoint { // Such a backend can default the ports.
+		f.refuse("spec.ports", clusterv1.ReasonNoPorts, "no ports are defined; add at least one")
 	}
 	f.sources(l)
 	if _, ok := proxyProtocol(l); !ok {
-		f.refuse("spec.proxyProtocol", clusterv1.ReasonInvalid, "version %q of the PROXY protocol is unknown, and targets that expect one would break: use V1 or V2", s.ProxyProtocol)
+		f.refuse("spec.proxyProtocol", clusterv1.ReasonInvalid, "unknown PROXY protocol version %q; use V1 or V2", s.ProxyProtocol)
 	}
 	if _, err := Selector(l); err != nil {
-		f.refuse("spec.selector", clusterv1.ReasonInvalid, "the selector doesn't parse (%v): mend it", err)
+		f.refuse("spec.selector", clusterv1.ReasonInvalid, "invalid selector (%v); correct it", err)
 	}
 }
 
-// comforts finds what the LoadBalancer is served without.
+// validateOptionalFields checks the fields that are ignored if invalid.
 func (f *findings) comforts(l *clusterv1.LoadBalancer) {
 	s := &l.Spec
 	if d := s.TrafficDistribution; d != "" && d != clusterv1.PreferSameZone {
-		f.without("spec.trafficDistribution", clusterv1.ReasonInvalid, "distribution %q is unknown, all zones are served alike: use PreferSameZone", d)
+		f.without("spec.trafficDistribution", clusterv1.ReasonInvalid, "unknown traffic distribution %q, so traffic goes to all zones; use PreferSameZone", d)
 	}
 	f.bounded("spec.drainTimeout", s.DrainTimeout, 0, maxDuration)
 	f.bounded("spec.idleTimeout", s.IdleTimeout, 0, maxDuration)
 	f.healthCheck("spec.healthCheck", s.HealthCheck)
 }
 
-// endpoint finds an endpoint that nobody publishes.
+// validateEndpoint reports endpoints that will not be published to a Cluster.
 func (f *findings) endpoint(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s := &l.Spec
 	if s.Role == clusterv1.RoleControlPlane {
 		if tenant != nil {
-			f.without("spec.role", clusterv1.ReasonNotSupported, "in a Tenant's namespace no endpoint is published: make the LoadBalancer, and its Cluster, in a namespace of no Tenant, or set the Cluster's endpoint by hand")
+			f.without("spec.role", clusterv1.ReasonNotSupported, "control plane endpoints are not published in a Tenant's namespace; create the LoadBalancer and its Cluster in a namespace without a Tenant, or set the Cluster's endpoint manually")
 		}
 		return
 	}
 	if e := s.Endpoint; e != nil && e.Host != "" && !BackendOf(l, class).ManagesEndpoint {
-		f.without("spec.endpoint", clusterv1.ReasonNotSupported, "only a control plane's endpoint is published: set spec.role to ControlPlane, or remove it")
+		f.without("spec.endpoint", clusterv1.ReasonNotSupported, "the endpoint applies only to control plane load balancers; remove it, or set spec.role to ControlPlane")
 	}
 	if len(s.AlternateEndpoints) > 0 {
-		f.without("spec.alternateEndpoints", clusterv1.ReasonNotSupported, "only a control plane's endpoint is published: set spec.role to ControlPlane, or remove them")
+		f.without("spec.alternateEndpoints", clusterv1.ReasonNotSupported, "alternate endpoints apply only to control plane load balancers; remove them, or set spec.role to ControlPlane")
 	}
 }
 
-// targets finds what is wrong with the kind of the targets, and what goes with another kind.
+// validateTargetKind checks the target kind and reports fields that do not apply to it.
 func (f *findings) targets(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	resolved, why := Resolved(l, class, tenant)
 	switch kind := targetKind(l); {
@@ -143,20 +142,20 @@ func (f *findings) targets(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalanc
 	case why != "":
 		f.without("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
 	default:
-		f.without("spec.targetKind", clusterv1.ReasonInvalid, "kind %q is unknown: use TargetGroup, Machine or Node", kind)
+		f.without("spec.targetKind", clusterv1.ReasonInvalid, "unknown target kind %q; use TargetGroup, Machine or Node", kind)
 	}
 	if resolved == lifecycle.Nodes && l.Spec.ClusterName != "" {
-		f.without("spec.clusterName", clusterv1.ReasonInvalid, "Nodes are this cluster's own, of no Cluster, and none is added while it says so: remove it, or use targets of kind Machine")
+		f.without("spec.clusterName", clusterv1.ReasonInvalid, "clusterName cannot be combined with Node targets, so no Nodes are added; remove it, or use Machine targets")
 	}
 	if l.Spec.MachineHooks != nil && resolved != lifecycle.Machines {
-		f.without("spec.machineHooks", clusterv1.ReasonNotSupported, "only Machines are hooked: remove it")
+		f.without("spec.machineHooks", clusterv1.ReasonNotSupported, "machineHooks applies only to Machine targets; remove it")
 	}
 	if len(l.Spec.AddressTypes) > 0 && resolved == "" {
-		f.without("spec.addressTypes", clusterv1.ReasonNotSupported, "only Machines' and Nodes' addresses are chosen from: remove them")
+		f.without("spec.addressTypes", clusterv1.ReasonNotSupported, "addressTypes applies only to Machine and Node targets; remove it")
 	}
 }
 
-// ports finds what refuses single ports.
+// validatePorts rejects invalid ports individually.
 func (f *findings) ports(l *clusterv1.LoadBalancer) {
 	type key struct {
 		lb.Protocol
@@ -168,35 +167,35 @@ func (f *findings) ports(l *clusterv1.LoadBalancer) {
 		k := key{protocol(p), p.Port}
 		switch {
 		case portNumber(p.Port) == 0:
-			x.refuse(field+".port", clusterv1.ReasonInvalid, "port %d is none: use 1 to 65535", p.Port)
+			x.refuse(field+".port", clusterv1.ReasonInvalid, "port %d is out of range; use 1 to 65535", p.Port)
 		case p.TargetPort != 0 && portNumber(p.TargetPort) == 0:
-			x.refuse(field+".targetPort", clusterv1.ReasonInvalid, "target port %d is none: use 1 to 65535", p.TargetPort)
+			x.refuse(field+".targetPort", clusterv1.ReasonInvalid, "target port %d is out of range; use 1 to 65535", p.TargetPort)
 		case seen[k]:
-			x.refuse(field, clusterv1.ReasonInvalid, "the port is there twice: remove one")
+			x.refuse(field, clusterv1.ReasonInvalid, "the port is listed twice; remove the duplicate")
 		case k.Protocol != lb.TCP && k.Protocol != lb.UDP && k.Protocol != lb.SCTP:
-			x.refuse(field+".protocol", clusterv1.ReasonInvalid, "protocol %q is unknown: use TCP, UDP or SCTP", k.Protocol)
+			x.refuse(field+".protocol", clusterv1.ReasonInvalid, "unknown protocol %q; use TCP, UDP or SCTP", k.Protocol)
 		case p.Mode == clusterv1.ModeTCP && k.Protocol != lb.TCP, p.Mode == clusterv1.ModeUDP && k.Protocol != lb.UDP:
-			x.refuse(field+".mode", clusterv1.ReasonInvalid, "mode %s doesn't go with protocol %s: leave it out", p.Mode, k.Protocol)
+			x.refuse(field+".mode", clusterv1.ReasonInvalid, "mode %s cannot be used with protocol %s; remove the mode", p.Mode, k.Protocol)
 		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP:
-			x.refuse(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet: use TCP", p.Mode)
+			x.refuse(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP", p.Mode)
 		case p.TLS != nil:
-			x.refuse(field+".tls", clusterv1.ReasonNotSupported, "TLS is not ended here yet: remove it, and end TLS at the targets")
+			x.refuse(field+".tls", clusterv1.ReasonNotSupported, "TLS termination is not supported yet; remove tls and terminate TLS at the targets")
 		}
 		seen[k] = true
 		f.problems = append(f.problems, x.problems...)
 	}
 }
 
-// defaultAffinityTimeout is what the API server sets on a Service that asks for affinity.
+// defaultAffinityTimeout is the Kubernetes default for Services with ClientIP session affinity.
 const defaultAffinityTimeout = 3 * time.Hour
 
-// maxDuration bounds what the API bounds with 720h.
+// maxDuration matches the limit on timeouts in the CRDs.
 const maxDuration = 720 * time.Hour
 
-// bounded finds a duration out of its bounds; what is unset is within.
+// validateDuration reports a duration that is set and out of range.
 func (f *findings) bounded(field string, d *metav1.Duration, least, most time.Duration) {
 	if d != nil && !within(d, least, most) {
-		f.without(field, clusterv1.ReasonInvalid, "%s is out of bounds, the default is used: use %s to %s", d.Duration, least, most)
+		f.without(field, clusterv1.ReasonInvalid, "%s is out of range, so the default is used; use %s to %s", d.Duration, least, most)
 	}
 }
 
@@ -204,7 +203,7 @@ func within(d *metav1.Duration, least, most time.Duration) bool {
 	return d.Duration >= least && d.Duration <= most
 }
 
-// firstDuration is the first that is set and within 0 to maxDuration.
+// firstDuration returns the first duration that is set and between 0 and maxDuration, or fallback.
 func firstDuration(fallback time.Duration, ds ...*metav1.Duration) time.Duration {
 	for _, d := range ds {
 		if d != nil && within(d, 0, maxDuration) {

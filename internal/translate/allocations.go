@@ -15,10 +15,10 @@ import (
 // holder names a LoadBalancer.
 type holder struct{ namespace, name string }
 
-// line is one Address as far as it grants something to this proxy's pool.
+// allocation is a parsed Address that is allocated to this proxy's pool.
 type line struct {
 	name string
-	// created is the Address's creation, in Unix nanoseconds: the older line wins.
+	// created is the creation time in Unix nanoseconds. The older Address wins a conflict.
 	created int64
 	holders []held
 }
@@ -26,26 +26,26 @@ type line struct {
 type held struct {
 	holder
 	sockets []lb.Socket
-	// own: the sockets are on this host's own addresses; of the unspecified one, where it knows none.
+	// onHost is true if the sockets use the proxy host's addresses. If those are unknown, the sockets
+	// have the unspecified address.
 	own bool
 }
 
-// claim is one holder's right to a socket.
+// claim records that an Address lists a socket for a LoadBalancer.
 type claim struct {
 	line   *line
 	index  int
 	holder holder
 }
 
-// ledger is what all Addresses say.
+// allocationIndex indexes Address objects by LoadBalancer and by socket.
 type ledger struct {
-	pool string
-	// own addresses of this host.
+	pool  string
 	own   []netip.Addr
 	lines map[string]*line
-	// of names the lines that list a holder, sorted.
+	// byHolder holds the sorted names of the Addresses that list each LoadBalancer.
 	of map[holder][]string
-	// claims on a socket, the winner first.
+	// claims holds the claims on each socket, with the winner first.
 	claims map[lb.Socket][]claim
 }
 
@@ -53,7 +53,7 @@ func newLedger(pool string, own []netip.Addr) *ledger {
 	return &ledger{pool: pool, own: own, lines: map[string]*line{}, of: map[holder][]string{}, claims: map[lb.Socket][]claim{}}
 }
 
-// readLine is nil for an Address that grants nothing here.
+// parseAllocation returns nil unless a is a valid Address that is allocated to the proxy pool.
 func readLine(a *v1alpha1.Address, pool string, own []netip.Addr) *line {
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
 		a.Spec.Phase != v1alpha1.AddressGranted && a.Spec.Phase != v1alpha1.AddressMoved {
@@ -81,8 +81,9 @@ func readLine(a *v1alpha1.Address, pool string, own []netip.Addr) *line {
 	return l
 }
 
-// places are where an Address is served here: that of all hosts on this host's own addresses of the family. A host that
-// knows none has it on the unspecified address, which is refused.
+// listenAddresses expands the unspecified address, which stands for all proxy hosts, to this host's
+// addresses of the same family. If the host has none at all, it returns a unchanged, and the port
+// is rejected later.
 func places(a netip.Addr, own []netip.Addr) []netip.Addr {
 	if !a.IsUnspecified() || len(own) == 0 {
 		return []netip.Addr{a}
@@ -96,8 +97,8 @@ func places(a netip.Addr, own []netip.Addr) []netip.Addr {
 	return out
 }
 
-// ServedAt is where an Address of this host's pool may have been served here: a whole address or, where one port is granted
-// by itself, the sockets of that one.
+// ServedAt returns where this host may have served an Address: whole IP addresses or, if the
+// Address allocates a single port, the sockets of that port.
 func ServedAt(a *v1alpha1.Address, own []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -114,7 +115,8 @@ func ServedAt(a *v1alpha1.Address, own []netip.Addr) (whole []netip.Addr, socket
 	return nil, sockets
 }
 
-// GrantedAtHost says that an Address grants something to a proxy pool at a host's own addresses, as one of them or on all hosts.
+// AllocatedOnHost reports whether an Address is allocated to the proxy pool on one of the given
+// host addresses or on all proxy hosts.
 func GrantedAtHost(a *v1alpha1.Address, pool string, own []netip.Addr) bool {
 	if len(own) == 0 || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
 		a.Spec.Phase != v1alpha1.AddressGranted && a.Spec.Phase != v1alpha1.AddressMoved {
@@ -124,7 +126,7 @@ func GrantedAtHost(a *v1alpha1.Address, pool string, own []netip.Addr) bool {
 	return err == nil && (addr.IsUnspecified() || slices.Contains(own, addr.Unmap()))
 }
 
-// FrontendsOf are what an Address of this host's pool lists for its holders, where it is served here.
+// FrontendsOf returns the IDs of the frontends that an Address allocates on this host.
 func FrontendsOf(a *v1alpha1.Address, own []netip.Addr) []lb.FrontendID {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -159,8 +161,7 @@ func (l *line) equal(o *line) bool {
 	})
 }
 
-// set takes an Address in its new form, nil if it is gone, and returns the
-// LoadBalancers that may be served otherwise now.
+// set updates an Address, or removes it if a is nil. It returns the affected LoadBalancers.
 func (g *ledger) set(name string, a *v1alpha1.Address) map[holder]bool {
 	old, next := g.lines[name], readLine(a, g.pool, g.own)
 	if old.equal(next) {
@@ -216,7 +217,7 @@ func (g *ledger) add(l *line, touched map[holder]bool) {
 	}
 }
 
-// compareClaims puts the one first that has the socket.
+// compareClaims orders claims by precedence: older Address, then name, then position of the holder.
 func compareClaims(a, b claim) int {
 	return cmp.Or(
 		cmp.Compare(a.line.created, b.line.created),
@@ -225,8 +226,8 @@ func compareClaims(a, b claim) int {
 	)
 }
 
-// grants are the sockets that a LoadBalancer is listed with, sorted, each once;
-// true where it has the socket, false where another has.
+// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer, including those that it
+// loses in a conflict.
 func (g *ledger) grants(h holder) []grant {
 	var out []grant
 	for _, name := range g.of[h] {
@@ -246,6 +247,6 @@ func (g *ledger) grants(h holder) []grant {
 type grant struct {
 	socket lb.Socket
 	won    bool
-	// own: the address is the host's, whoever is served there.
+	// onHost is true if the address belongs to the proxy's host.
 	own bool
 }

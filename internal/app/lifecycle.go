@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -18,33 +19,34 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 )
 
-// LeaderElection makes one of several processes the only one that writes.
+// LeaderElection configures leader election among replicas.
 type LeaderElection struct {
 	Enabled                                   bool
 	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
 }
 
-// DefaultLeaderElection is what Kubernetes' own components use.
+// DefaultLeaderElection returns the settings that Kubernetes components use by default.
 func DefaultLeaderElection() LeaderElection {
 	return LeaderElection{Enabled: true, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second}
 }
 
-// into sets a manager's options.
 func (e *LeaderElection) into(o *manager.Options, lock resourcelock.Interface) {
 	o.LeaderElection, o.LeaderElectionResourceLockInterface, o.LeaderElectionReleaseOnCancel = e.Enabled, lock, true
 	o.LeaseDuration, o.RenewDeadline, o.RetryPeriod = &e.LeaseDuration, &e.RenewDeadline, &e.RetryPeriod
 }
 
-// life is a controller-runtime manager between its start and the loss of its leadership.
+// instance is one run of a controller-runtime manager, from its start until it loses leadership.
 type life struct {
 	manager.Manager
 	metrics prometheus.Gatherer
-	guard   *leader.Guard // nil: whoever writes may
-	// started: the caches run, and hold what was asked for before. complete: and all that a leader needs.
+	guard   *leader.Guard // nil if writes are not fenced
+	// started is true once the caches have synced. leaderSynced is true once the additional state
+	// that only the leader needs is loaded.
 	started, complete atomic.Bool
 }
 
-// newLife counts what registry counts. complete returns once a leader has read all that it needs, or fails; nil: it is not waited for.
+// newInstance wraps mgr with readiness tracking and the metrics in registry. waitForSync, if not
+// nil, must block until the leader has loaded its state.
 func newLife(mgr manager.Manager, registry *prometheus.Registry, complete func(context.Context) error) (*life, error) {
 	l := &life{Manager: mgr, metrics: prometheus.Gatherers{metrics.Registry, registry}}
 	l.complete.Store(complete == nil)
@@ -53,10 +55,10 @@ func newLife(mgr manager.Manager, registry *prometheus.Registry, complete func(c
 		return nil
 	})}
 	if complete != nil {
-		parts = append(parts, manager.RunnableFunc(func(ctx context.Context) error { // of a leader alone
+		parts = append(parts, manager.RunnableFunc(func(ctx context.Context) error { // runs only on the leader
 			if err := complete(ctx); err != nil {
 				if ctx.Err() != nil {
-					return nil // it ends before it is complete
+					return nil // Shutting down during the sync is not an error.
 				}
 				return err
 			}
@@ -72,34 +74,34 @@ func newLife(mgr manager.Manager, registry *prometheus.Registry, complete func(c
 	return l, nil
 }
 
-// ready tells that a leader has all that it needs, or that whoever stands by may take over.
+// ready reports whether the caches have synced and, on the leader, its state is loaded.
 func (l *life) ready() bool { return l.started.Load() && (l.complete.Load() || !hasLed(l)) }
 
-// onStandby is a part that runs in every manager, leader or not.
+// unelectedRunnable is a manager.Runnable that runs on every replica, not only on the leader.
 type onStandby func(context.Context) error
 
-// Start runs it.
+// Start implements manager.Runnable.
 func (f onStandby) Start(ctx context.Context) error { return f(ctx) }
 
-// NeedLeaderElection says that it doesn't.
+// NeedLeaderElection implements manager.LeaderElectionRunnable.
 func (onStandby) NeedLeaderElection() bool { return false }
 
-// pauseBetweenLives keeps a process that can't start anew from spinning.
+// restartDelay prevents a busy loop when restarts keep failing.
 const pauseBetweenLives = time.Second
 
-// lives runs one life after the other until ctx ends. Whoever has lost its
-// leadership, most often because the API server was away, forgets everything and starts anew
-// under the same name: nobody has to restart the process, and no Lease has to run out
-// first. What fails before it ever led is an error.
+// supervisor replaces the controller-runtime manager when it loses leadership, typically during an
+// API server outage. The new manager starts with empty state but the same identity, so it does not
+// have to wait for the Lease to expire. Errors before the first election are fatal.
 type lives struct {
 	Logger *slog.Logger
-	// Metrics as the process was told; API says who may see them. HealthAddress shows health alone; empty: nowhere.
+	// Metrics configures the metrics endpoint, and API is the server that authorizes its clients.
+	// HealthAddress optionally serves the health endpoints on their own.
 	Metrics       MetricsOptions
 	API           *rest.Config
 	HealthAddress string
-	// New makes a life; it may be called several times, one life at a time.
+	// New creates the next instance. It is never called while an instance is running.
 	New func(context.Context) (*life, error)
-	// Waits says what New waits for; empty: nothing. nil: it never waits.
+	// WaitReason, if not nil, returns the reason why New is blocked, or "".
 	Waits func() string
 
 	now atomic.Pointer[life]
@@ -122,11 +124,11 @@ func (s *lives) run(ctx context.Context) error {
 		}
 		switch {
 		case ctx.Err() != nil && led:
-			return nil // it was asked to end; what it says of that interests nobody
+			return nil // Errors during a requested shutdown are irrelevant.
 		case err == nil || !led:
 			return err
 		}
-		s.Logger.Warn("no longer leading, starting anew", "err", err)
+		s.Logger.Warn("lost leadership; restarting controllers", "err", err)
 		if !backoff.Sleep(ctx, pauseBetweenLives) {
 			return nil
 		}
@@ -142,7 +144,7 @@ func hasLed(l *life) bool {
 	}
 }
 
-// health is that of the present life.
+// health returns a handler for the health endpoints of the current instance.
 func (s *lives) health() http.Handler {
 	return healthSaying(func() string {
 		switch l := s.now.Load(); {
@@ -151,11 +153,11 @@ func (s *lives) health() http.Handler {
 		case l == nil && s.Waits != nil && s.Waits() != "":
 			return s.Waits()
 		}
-		return "the caches are not complete yet"
+		return "caches have not synced yet"
 	})
 }
 
-// serve serves metrics and health of the present life until stop is called.
+// serve serves the metrics and health endpoints until stop is called.
 func (s *lives) serve() (stop func(), err error) {
 	health := s.health()
 	stopAll, err := serveMetrics(s.Metrics, s.API, health, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
@@ -174,3 +176,21 @@ func (s *lives) serve() (stop func(), err error) {
 	}
 	return func() { stopAll(); stopHealth() }, nil
 }
+
+// Start runs the manager until ctx is canceled, leadership is lost, or the hub is restored or
+// replaced.
+func (l *life) Start(ctx context.Context) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	if l.guard != nil {
+		l.guard.OnChange(end)
+	}
+	err := l.Manager.Start(ctx)
+	if cause := context.Cause(ctx); hubChanged(cause) {
+		return cause
+	}
+	return err
+}
+
+// hubChanged reports whether err means that the hub was restored or replaced.
+func hubChanged(err error) bool { return errors.Is(err, leader.ErrHubChanged) }

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// lazy is a mapper that finds a kind only if it is asked for a version of it.
+// staleMapper finds a kind only if the caller specifies its version.
 type lazy struct {
 	meta.RESTMapper
 	served schema.GroupVersionKind
@@ -25,7 +25,7 @@ func (l lazy) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.REST
 
 func TestKindsOfAFurtherVersionAreFound(t *testing.T) {
 	served := schema.GroupVersionKind{Group: "infrastructure.cluster.x-k8s.io", Version: "v1beta2", Kind: "AWSCluster"}
-	away := errors.New("it is away")
+	away := errors.New("hub unreachable")
 	asked := 0
 	k := kinds{lazy{served: served}, func(group string) ([]string, error) {
 		if asked++; asked > 2 {
@@ -40,12 +40,12 @@ func TestKindsOfAFurtherVersionAreFound(t *testing.T) {
 		t.Errorf("%v, %v", m, err)
 	}
 	if _, err := k.RESTMapping(schema.GroupKind{Group: served.Group, Kind: "FooCluster"}); !meta.IsNoMatchError(err) {
-		t.Errorf("a kind that isn't there: %v", err)
+		t.Errorf("unknown kind: got %v, want a no-match error", err)
 	}
 	if _, err := k.RESTMapping(served.GroupKind(), "v1beta1"); !meta.IsNoMatchError(err) || asked != 2 {
-		t.Errorf("of a version that it isn't in: %v, after %d questions", err, asked)
+		t.Errorf("unserved version: got %v after %d discovery requests, want a no-match error after 2", err, asked)
 	}
 	if _, err := k.RESTMapping(served.GroupKind()); !errors.Is(err, away) {
-		t.Errorf("a hub that is away: %v", err)
+		t.Errorf("unreachable hub: got %v, want the discovery error", err)
 	}
 }

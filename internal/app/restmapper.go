@@ -14,14 +14,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// kinds says in which version the hub serves a kind. The mapper below remembers which versions a group has, so that it never finds a kind that
-// comes in a further one, as most of Cluster API's providers' do: their group is ours too. Here the hub is asked again before a kind is missing.
+// refreshingMapper repeats API discovery before it reports that a kind does not exist. The embedded
+// mapper caches the versions of each group, so it misses CRDs that are installed later with a new
+// version. This is common for Cluster API providers, which share an API group with Fairlead.
 type kinds struct {
 	meta.RESTMapper
 	versions func(group string) ([]string, error)
 }
 
-// newKinds is a manager's MapperProvider. It may be used concurrently.
+// newRESTMapper is a controller-runtime MapperProvider. The mapper is safe for concurrent use.
 func newKinds(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 	m, err := apiutil.NewDynamicRESTMapper(cfg, h)
 	if err != nil {
@@ -32,23 +33,23 @@ func newKinds(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 		return nil, err
 	}
 	return kinds{m, func(group string) ([]string, error) {
-		if group == "" { // has one version
+		if group == "" { // The core group has only one version.
 			return nil, nil
 		}
 		g := &metav1.APIGroup{}
-		// Without a context, as the mapper below asks: its interface gives none.
+		// The RESTMapper interface does not pass a context.
 		err := hub.RESTClient().Get().AbsPath("apis", group).Do(context.Background()).Into(g)
 		switch {
 		case apierrors.IsNotFound(err):
 			return nil, nil
 		case err != nil:
-			return nil, fmt.Errorf("asking the hub for group %s: %w", group, err)
+			return nil, fmt.Errorf("discovering API group %s in the hub: %w", group, err)
 		}
 		return versionsOf(g), nil
 	}}, nil
 }
 
-// versionsOf a group, the preferred one first.
+// versionsOf returns the versions of an API group, with the preferred one first.
 func versionsOf(g *metav1.APIGroup) []string {
 	out := []string{g.PreferredVersion.Version}
 	for _, v := range g.Versions {
@@ -59,7 +60,8 @@ func versionsOf(g *metav1.APIGroup) []string {
 	return out
 }
 
-// RESTMapping is in one of the versions, or without any in that which the hub prefers.
+// RESTMapping implements meta.RESTMapper. If no version is given, it tries all served versions in
+// order of preference.
 func (k kinds) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
 	found, missing := k.RESTMapper.RESTMapping(kind, versions...)
 	if len(versions) > 0 || !meta.IsNoMatchError(missing) {

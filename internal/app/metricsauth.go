@@ -24,30 +24,32 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/certwatcher"
 )
 
-// MetricsOptions say where and to whom a process shows its metrics. The zero value: nowhere.
+// MetricsOptions configures the metrics endpoint. The zero value disables it.
 type MetricsOptions struct {
-	// Address serves /metrics, /healthz and /readyz; empty: none.
+	// Address is the listen address for /metrics, /healthz and /readyz. If it is empty, nothing is
+	// served.
 	Address string
-	// Secure serves by TLS, and /metrics to those alone whose bearer token the process's API server knows (TokenReview) and
-	// allows to get the non-resource URL /metrics (SubjectAccessReview). Access is cached for a minute. The API
-	// server is asked seldom: while somebody floods the address with tokens, readers may have to wait or be refused.
-	// Health is shown to everybody: kubelets bring no token.
+	// Secure enables TLS and requires a bearer token with permission to get the non-resource URL
+	// /metrics. Successful reviews are cached for a minute. Reviews are rate limited, so a flood of
+	// invalid tokens can delay or fail valid requests. The health endpoints stay open because the
+	// kubelet sends no token.
 	Secure bool
-	// CertDir has tls.crt and tls.key, which are read again when they change. Empty: a certificate that the process makes and
-	// signs itself, which lasts for a year. Only where Secure.
+	// CertDir contains tls.crt and tls.key, which are reloaded when they change. It requires Secure.
+	// If it is empty, the process generates a self-signed certificate that is valid for a year.
 	CertDir string
 }
 
-// check says what no later attempt can mend.
+// validate returns configuration errors that a retry cannot fix.
 func (o MetricsOptions) check() error {
 	if o.CertDir != "" && !o.Secure {
-		return errors.New("--metrics-cert-dir: set --metrics-secure too, without which nothing is served by TLS")
+		return errors.New("--metrics-cert-dir requires --metrics-secure")
 	}
 	return nil
 }
 
-// Reviews of one kind that a process asks for. A reader costs one of each in some minutes, but so does each token that an
-// outsider makes up; they have the process's seats at the API server, where its own word must not wait behind them.
+// Rate limits for TokenReviews and, separately, SubjectAccessReviews. Any client can trigger a
+// review with a made-up token, and those requests must not crowd out this process's other API
+// requests.
 const (
 	reviewsPerSecond = 2
 	reviewBurst      = 10
@@ -111,17 +113,18 @@ func requireAuthorization(next http.Handler, api *rest.Config, log *slog.Logger)
 	}), nil
 }
 
-// certificates are what the server shows, until forget is called.
+// tlsConfig returns the server's TLS configuration and a function that stops watching the
+// certificate files.
 func (o MetricsOptions) certificates(log *slog.Logger) (c *tls.Config, forget func(), err error) {
 	c = &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CertDir == "" {
 		pem, key, err := cert.GenerateSelfSignedCertKey("localhost", []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}, nil)
 		if err != nil {
-			return nil, nil, fmt.Errorf("making a certificate: %w", err)
+			return nil, nil, fmt.Errorf("generating a self-signed certificate: %w", err)
 		}
 		pair, err := tls.X509KeyPair(pem, key)
 		if err != nil {
-			return nil, nil, fmt.Errorf("making a certificate: %w", err)
+			return nil, nil, fmt.Errorf("generating a self-signed certificate: %w", err)
 		}
 		c.Certificates = []tls.Certificate{pair}
 		return c, func() {}, nil
@@ -134,7 +137,7 @@ func (o MetricsOptions) certificates(log *slog.Logger) (c *tls.Config, forget fu
 	ctx, forget := context.WithCancel(context.Background())
 	go func() {
 		if err := files.Start(ctx); err != nil {
-			log.Error("the certificate of metrics isn't read again", "dir", o.CertDir, "err", err)
+			log.Error("failed to watch the metrics certificate; changes will not be reloaded", "dir", o.CertDir, "err", err)
 		}
 	}()
 	return c, forget, nil

@@ -28,7 +28,8 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// api answers reviews as an API server does: it knows the tokens prometheus and stranger, and lets prometheus get /metrics.
+// startReviewServer starts a fake API server that authenticates the tokens "prometheus" and
+// "stranger", and allows only the first to get /metrics.
 func api(t *testing.T) *rest.Config {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -55,7 +56,7 @@ func api(t *testing.T) *rest.Config {
 	return &rest.Config{Host: s.URL, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}
 }
 
-// serving is a server that shows one metric as the options say, and its address.
+// startMetricsServer serves one metric and returns the server's address.
 func serving(t *testing.T, o MetricsOptions) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -76,12 +77,12 @@ func serving(t *testing.T, o MetricsOptions) string {
 	return o.Address
 }
 
-// insecure reads by TLS from servers that make their certificates themselves: nobody can know those.
+// insecureClient returns a client that accepts self-signed certificates.
 func insecure() *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 }
 
-// Health is everybody's, metrics are for those whom the API server allows.
+// The health endpoints are open, but /metrics requires authorization.
 func TestMetricsAreSecure(t *testing.T) {
 	address := serving(t, MetricsOptions{Secure: true})
 	for _, test := range []struct {
@@ -110,39 +111,38 @@ func TestMetricsAreSecure(t *testing.T) {
 		body, err := io.ReadAll(res.Body)
 		_ = res.Body.Close()
 		if err != nil || res.StatusCode != test.want {
-			t.Errorf("%s as %q answers %d %s %v, want %d", test.path, test.token, res.StatusCode, body, err, test.want)
+			t.Errorf("%s as %q: got %d %s %v, want %d", test.path, test.token, res.StatusCode, body, err, test.want)
 		}
 		if shown := strings.Contains(string(body), "fairlead_test"); shown != (test.path == "/metrics" && test.want == http.StatusOK) {
 			t.Errorf("%s as %q shows metrics: %t", test.path, test.token, shown)
 		}
 	}
-	// Nothing is shown without TLS.
+	// Plain HTTP requests must fail.
 	if res, err := http.Get("http://" + address + "/healthz"); err == nil {
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusBadRequest {
-			t.Errorf("without TLS it answers %s", res.Status)
+			t.Errorf("plain HTTP: got %s, want 400", res.Status)
 		}
 	}
 }
 
-// Certificates from files are used, and those that replace them.
 func TestMetricsHaveTheCertificateOfTheDirectory(t *testing.T) {
 	dir := t.TempDir()
 	first := writePair(t, dir)
 	address := serving(t, MetricsOptions{Secure: true, CertDir: dir})
 	if got := shown(t, address); !bytes.Equal(got, first) {
-		t.Error("it shows another certificate than that in the directory")
+		t.Error("the served certificate differs from the one in the directory")
 	}
 	second := writePair(t, dir)
 	poll.Eventually(t, 30*time.Second, "the next certificate", func(context.Context) error {
 		if !bytes.Equal(shown(t, address), second) {
-			return errors.New("it shows that which was replaced")
+			return errors.New("the old certificate is still served")
 		}
 		return nil
 	})
 }
 
-// A directory for a server without TLS is a mistake, and so is an empty one.
+// CertDir requires Secure and must contain a certificate.
 func TestWrongMetricsOptions(t *testing.T) {
 	for says, o := range map[string]MetricsOptions{
 		"--metrics-secure":   {Address: "127.0.0.1:0", CertDir: t.TempDir()},
@@ -166,7 +166,7 @@ func writePair(t *testing.T, dir string) []byte {
 		t.Fatal(err)
 	}
 	for name, data := range map[string][]byte{"tls.key": key, "tls.crt": pem} {
-		// As kubelets and tools do it: whole, or not at all.
+		// Replace the file atomically, as the kubelet does.
 		whole := filepath.Join(dir, name+".new")
 		if err := os.WriteFile(whole, data, 0o600); err != nil {
 			t.Fatal(err)
@@ -182,7 +182,6 @@ func writePair(t *testing.T, dir string) []byte {
 	return pair.Certificate[0]
 }
 
-// shown is the certificate that a server shows.
 func shown(t *testing.T, address string) []byte {
 	t.Helper()
 	c, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
@@ -193,7 +192,7 @@ func shown(t *testing.T, address string) []byte {
 	return c.ConnectionState().PeerCertificates[0].Raw
 }
 
-// Whoever comes with tokens that nobody knows costs the API server a few reviews, and the log a few lines.
+// A flood of invalid tokens must cause only a few TokenReviews and log lines.
 func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
 	hub := api(t)
 	var reviews atomic.Int32
@@ -230,20 +229,16 @@ func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
 		t.Errorf("%d tokens cost %d lines in %v, want at most %d", strangers, n, took, most)
 	}
 	if got := agent.Load(); got != "fairlead-proxy/1.0/metrics-review" {
-		t.Errorf("reviews are asked for by %v", got)
+		t.Errorf("unexpected user agent %v", got)
 	}
 }
 
-// roundTripper is a function that is one.
 type roundTripper func(*http.Request) (*http.Response, error)
 
-// RoundTrip calls it.
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// countingWriter counts writes.
 type countingWriter struct{ n atomic.Int32 }
 
-// Write counts.
 func (w *countingWriter) Write(b []byte) (int, error) {
 	w.n.Add(1)
 	return len(b), nil

@@ -9,9 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Names are the names of targets that a Program needs the addresses of, by the tenant whose
-// targets have them, sorted, each once, as of the last call of Program. It is never changed
-// afterwards, and the same map as before if nothing changed.
+// Names returns the sorted, unique DNS names that each tenant's targets use, as of the last call to
+// Config. The map is immutable, and the same map is returned until the names change.
 func (b *Builder) Names() map[lb.TenantID][]string {
 	if b.wantedChanged {
 		b.wantedChanged = false
@@ -28,8 +27,8 @@ func (b *Builder) Names() map[lb.TenantID][]string {
 	return b.wanted
 }
 
-// SetNames takes what names of targets stand for, all of them. A name that is
-// missing stands for nothing that is known. The map must not be changed afterwards.
+// SetNames replaces all DNS results. A missing name is unresolved. The caller must not modify the
+// map afterwards.
 func (b *Builder) SetNames(names map[string][]netip.Addr) {
 	old := b.names
 	b.names = names
@@ -46,7 +45,7 @@ func (b *Builder) SetNames(names map[string][]netip.Addr) {
 	}
 }
 
-// settleNames looks at the names of a namespace anew, and says whether others are wanted.
+// syncNames recomputes the DNS names that the namespace needs and reports whether they changed.
 func (n *namespace) settleNames() bool {
 	var now []string
 	for _, g := range n.named {
@@ -62,7 +61,8 @@ func (n *namespace) settleNames() bool {
 	return true
 }
 
-// absent targets of the TargetGroups that something is served to, sorted.
+// unresolvedTargets returns the sorted targets with DNS problems in the TargetGroups that receive
+// traffic.
 func (n *namespace) absent() []lb.Absent {
 	var out []lb.Absent
 	for _, g := range n.named {
@@ -74,7 +74,7 @@ func (n *namespace) absent() []lb.Absent {
 	return out
 }
 
-// selects says that a choice of which is true selects the TargetGroup.
+// selects reports whether any selection that passes filter matches the TargetGroup.
 func (n *namespace) selects(g *targetGroup, of func(*choice) bool) bool {
 	any := func(cs map[string]*choice) bool {
 		for _, c := range cs {

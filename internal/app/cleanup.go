@@ -8,13 +8,14 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 )
 
-// purger is a data plane of which something may outlive its process, and can be taken away from this host.
+// purger is a data plane that can remove the state that it leaves on the host after the process
+// exits.
 type purger interface {
 	dataplane.Dataplane
 	Purge() error
 }
 
-// Purge takes away all that a data plane left on this host. It does nothing for one that leaves nothing.
+// CleanupDataplane removes any state that the named data plane left on this host.
 func Purge(name string, log *slog.Logger) error {
 	dp, err := newDataplane(name, DataplaneOptions{Logger: log})
 	if err != nil {
@@ -23,12 +24,12 @@ func Purge(name string, log *slog.Logger) error {
 	defer dp.Close(context.Background())
 	p, ok := dp.(purger)
 	if !ok {
-		log.Info("data plane leaves nothing on a host", "dataplane", name)
+		log.Info("nothing to clean up; this data plane keeps no state on the host", "dataplane", name)
 		return nil
 	}
 	if err := p.Purge(); err != nil {
 		return fmt.Errorf("data plane %q: %w", name, err)
 	}
-	log.Info("data plane is gone from this host", "dataplane", name)
+	log.Info("removed data plane state from this host", "dataplane", name)
 	return nil
 }

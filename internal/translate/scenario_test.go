@@ -21,10 +21,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected text of testdata/*.txtar")
 
-// TestStories reads each file as a story: "set" holds objects that come or
-// change, "delete" those that go (kind namespace/name), "names" what all names
-// stand for, and "want" what the proxy of pool edge in zone east serves then and
-// what changed by it.
+// TestScenarios runs the sections of each txtar file in order. "set" adds or updates objects,
+// "delete" removes them (kind namespace/name), and "names" replaces the DNS results. "want" holds
+// the expected configuration and changes for a proxy in pool edge and zone east.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -68,7 +67,7 @@ func TestStories(t *testing.T) {
 					objects.Names = names
 					whole := Whole(objects, Options{ProxyPool: "edge", Zone: "east"})
 					if c := lb.Diff(next, whole); !c.Empty() {
-						t.Errorf("part %d: building whole gives something else: %+v", i, c)
+						t.Errorf("part %d: the full build differs: %+v", i, c)
 					}
 					served = next
 				default:
@@ -86,7 +85,7 @@ func TestStories(t *testing.T) {
 
 type part struct{ name, text string }
 
-// parseStory reads the txtar format; names may repeat.
+// parseScenario parses the txtar format. Section names may repeat.
 func parseStory(text string) (head string, parts []part) {
 	for _, line := range strings.SplitAfter(text, "\n") {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok && strings.HasSuffix(name, " --") {
@@ -163,7 +162,7 @@ func parseNames(t *testing.T, text string) map[string][]netip.Addr {
 func showNames(names map[lb.TenantID][]string) string {
 	out := ""
 	for _, tenant := range slices.Sorted(maps.Keys(names)) {
-		out += fmt.Sprintf("wanted names of %s: %s\n", tenant, strings.Join(names[tenant], ", "))
+		out += fmt.Sprintf("DNS names of %s: %s\n", tenant, strings.Join(names[tenant], ", "))
 	}
 	return out
 }
@@ -179,7 +178,7 @@ func parseName(t *testing.T, line string) metav1.Object {
 	return o
 }
 
-// show prints a Program, and what is to be done for it, for people.
+// formatConfig renders a Config and its changes as text.
 func show(p *lb.Program, c lb.Changes) string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(p.Tenants)) {
@@ -200,13 +199,13 @@ func show(p *lb.Program, c lb.Changes) string {
 			}
 		}
 		for _, a := range s.Absent {
-			fmt.Fprintf(&b, "  absent %s (%s of %s), for %s: %d used, %d outside, %d beyond\n", a.Target, a.UID, a.TargetGroup, a.Name, a.Used, a.Outside, a.Beyond)
+			fmt.Fprintf(&b, "  unresolved %s (%s of %s), for %s: %d used, %d disallowed, %d over limit\n", a.Target, a.UID, a.TargetGroup, a.Name, a.Used, a.Outside, a.Beyond)
 		}
 		for _, p := range s.Problems {
 			fmt.Fprintf(&b, "  problem %s\n", showProblem(p))
 		}
 		for _, p := range s.Refused {
-			fmt.Fprintf(&b, "  refused here %s\n", showProblem(p))
+			fmt.Fprintf(&b, "  proxy problem %s\n", showProblem(p))
 		}
 	}
 	if len(p.Tenants) == 0 {
@@ -223,7 +222,7 @@ func show(p *lb.Program, c lb.Changes) string {
 	}
 	for _, x := range c.Groups {
 		for _, m := range x.Members {
-			fmt.Fprintf(&b, "changed: %s member %s of %s\n", verb(m.Old, m.New), m.Key.Address, x.ID)
+			fmt.Fprintf(&b, "changed: %s target %s of %s\n", verb(m.Old, m.New), m.Key.Address, x.ID)
 		}
 	}
 	return b.String()
@@ -232,11 +231,11 @@ func show(p *lb.Program, c lb.Changes) string {
 func verb[T any](old, next *T) string {
 	switch {
 	case old == nil:
-		return "new"
+		return "added"
 	case next == nil:
-		return "gone"
+		return "removed"
 	}
-	return "other"
+	return "updated"
 }
 
 func unless0(text string, d time.Duration) string {
@@ -269,7 +268,7 @@ func showPool(p *lb.Pool) string {
 		out += ", zone " + p.Zone
 	}
 	if p.KeepClient {
-		out += ", clients shown"
+		out += ", source IP preserved"
 	}
 	return out
 }

@@ -6,15 +6,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Unpublished is what the controller of endpoints says of a control plane's LoadBalancer whose Cluster hasn't its endpoint, and should;
-// nil: nothing. Where nobody looks, as without the rights, it is unknown, and nothing is missed.
+// EndpointPublishFailure returns the EndpointPublished condition of a control plane LoadBalancer
+// whose endpoint should be set on its Cluster but is not. Otherwise it returns nil, including when
+// the status is unknown, for example because RBAC permissions are missing.
 func Unpublished(l *clusterv1.LoadBalancer) *metav1.Condition {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 	switch {
 	case c == nil, c.Status != metav1.ConditionFalse, l.Spec.Role != clusterv1.RoleControlPlane:
 		return nil
 	case c.Reason == clusterv1.ReasonNotPrimary, c.Reason == clusterv1.ReasonNotSupported:
-		return nil // another's is published, or none is meant to be
+		return nil // This LoadBalancer is not expected to publish an endpoint.
 	}
 	return c
 }

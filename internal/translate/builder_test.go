@@ -21,12 +21,12 @@ func TestNothingPanicsOnNothing(t *testing.T) {
 		b.Program()
 	}
 	if len(b.namespaces) > 0 || len(b.Program().Tenants) > 0 {
-		t.Errorf("left behind: %v", b.namespaces)
+		t.Errorf("leaked namespaces: %v", b.namespaces)
 	}
 	b.SetLastGood(nil)
 	Whole(Objects{LoadBalancers: []*clusterv1.LoadBalancer{nil}}, Options{})
 	if Validate(nil, nil, nil) != nil || ValidateClass(nil) != nil || ValidateTargetGroup(nil, nil, Admission{}) != nil || ValidateTenant(nil) != nil {
-		t.Error("a problem of nothing")
+		t.Error("got problems for a nil object, want none")
 	}
 }
 
@@ -45,11 +45,11 @@ func TestAStatusWriteIsNoChange(t *testing.T) {
 	g.Status.TargetCount = 1
 	b.Set(g)
 	if b.Program() != p {
-		t.Error("another Program")
+		t.Error("got a new Config, want the same pointer")
 	}
 }
 
-// Objects come in any order, some with what they need still missing.
+// Objects may arrive before the objects that they refer to.
 func TestEverythingIsServedOnceItIsThere(t *testing.T) {
 	_, objects := shop()
 	for first := range objects {

@@ -10,18 +10,18 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// choice is one selector of a namespace with what it selects, shared by all
-// LoadBalancers that have it.
+// targetSelection caches the targets that a label selector matches. All LoadBalancers in a
+// namespace with the same selector share it.
 type choice struct {
 	key      string
 	selector labels.Selector
-	// pair is a label that the selector demands, or "".
+	// indexLabel is a key=value label that the selector requires, or "".
 	pair string
-	// users are the LoadBalancers, by name, that have the selector.
+	// users holds the names of the LoadBalancers with this selector.
 	users map[string]bool
-	// served counts those of them that have pools of a family.
+	// served counts, per IP family, the users that have a target pool.
 	served byFamily[int]
-	// kept: a frontend's last good form needs it.
+	// retained is true while a last good configuration may depend on this selection.
 	kept bool
 
 	groups byFamily[*lb.Group]
@@ -29,13 +29,13 @@ type choice struct {
 	none   bool
 }
 
-// selected is what the choice's LoadBalancers need to know of it.
+// summary returns the part of the selection that affects the translation of a LoadBalancer.
 func (c *choice) selected() *selected {
 	return &selected{key: c.key, check: c.check, none: c.none}
 }
 
-// resolve selects anew; groups may hold more than the selector selects. It says
-// whether a Group changed, and whether what the LoadBalancers know did.
+// resolve recomputes the selection from candidate groups, which need not all match. It reports
+// whether the targets changed and whether the summary changed.
 func (c *choice) resolve(groups []*targetGroup) (group, known bool) {
 	groups = slices.DeleteFunc(groups, func(g *targetGroup) bool { return !c.selector.Matches(labels.Set(g.object.Labels)) })
 	slices.SortFunc(groups, func(a, b *targetGroup) int { return strings.Compare(a.object.Name, b.object.Name) })
@@ -54,7 +54,7 @@ func (c *choice) resolve(groups []*targetGroup) (group, known bool) {
 	return group, known
 }
 
-// union holds the members of one family. A target that stands in several TargetGroups counts as in the first of them.
+// union merges the targets of one IP family. For a duplicate target, the first TargetGroup wins.
 func union(id lb.GroupID, groups []*targetGroup, f family) *lb.Group {
 	n := 0
 	for _, g := range groups {

@@ -44,12 +44,12 @@ func TestAHubThatIsAwayIsWaitedFor(t *testing.T) {
 	for r.Why() == "" {
 		select {
 		case err := <-done:
-			t.Fatalf("it did not wait: %v", err)
+			t.Fatalf("returned before the hub was reachable: %v", err)
 		case <-time.After(time.Millisecond):
 		}
 	}
 	if made != 0 || !strings.Contains(r.Why(), address) {
-		t.Errorf("made %d times while nobody answered; it says %q", made, r.Why())
+		t.Errorf("got %d create calls while the hub was down, want 0; wait reason %q", made, r.Why())
 	}
 	if l, err = net.Listen("tcp", address); err != nil {
 		t.Fatal(err)
@@ -58,17 +58,17 @@ func TestAHubThatIsAwayIsWaitedFor(t *testing.T) {
 	s.Start()
 	defer s.Close()
 	if err := <-done; err != nil || made != 1 || r.Why() != "" {
-		t.Errorf("made %d times, error %v, says %q", made, err, r.Why())
+		t.Errorf("got %d create calls, error %v and wait reason %q; want one successful call", made, err, r.Why())
 	}
 }
 
-// What fails while the hub is there is an error; what fails because it went is tried again.
+// A failure is retried if the hub has become unreachable, and returned otherwise.
 func TestWhatFailsForLackOfAHubIsTriedAgain(t *testing.T) {
 	broken, there, made := errors.New("broken"), true, 0
 	r := &reach{log: slog.New(slog.DiscardHandler), ask: func(context.Context) error {
 		if !there {
 			there = true
-			return errors.New("away")
+			return errors.New("unreachable")
 		}
 		return nil
 	}}
@@ -78,19 +78,19 @@ func TestWhatFailsForLackOfAHubIsTriedAgain(t *testing.T) {
 		return nil, broken
 	})
 	if !errors.Is(err, broken) || made != 2 {
-		t.Errorf("made %d times: %v", made, err)
+		t.Errorf("got %d create calls and error %v, want 2 calls and the create error", made, err)
 	}
 }
 
-// An API server that has just started forbids everything, until it has read its roles, and then serves no kinds of CRDs for a moment; one
-// that goes on so means it.
+// A starting API server briefly rejects requests until it has loaded RBAC roles and CRDs. Errors
+// that outlast the grace period are returned.
 func TestAHubMayRefuseWhileItStarts(t *testing.T) {
 	ours := v1alpha1.GroupVersion
 	for _, refusal := range []error{
 		apierrors.NewForbidden(schema.GroupResource{}, "", errors.New("no roles yet")),
 		&apiutil.ErrResourceDiscoveryFailed{ours: apierrors.NewNotFound(schema.GroupResource{Group: ours.Group}, "")},
 	} {
-		refusal = fmt.Errorf("making it: %w", refusal)
+		refusal = fmt.Errorf("creating the manager: %w", refusal)
 		for settles, want := range map[time.Duration]error{settlesWithin / 2: nil, 2 * settlesWithin: refusal} {
 			synctest.Test(t, func(t *testing.T) {
 				r := &reach{log: slog.New(slog.DiscardHandler), ask: func(context.Context) error { return nil }}
@@ -102,7 +102,7 @@ func TestAHubMayRefuseWhileItStarts(t *testing.T) {
 					return &life{}, nil
 				})
 				if !errors.Is(err, want) || time.Since(began) > settlesWithin+reachEvery {
-					t.Errorf("%v settled after %s: %v after %s", refusal, settles, err, time.Since(began))
+					t.Errorf("error %v lasting %s: got %v after %s", refusal, settles, err, time.Since(began))
 				}
 			})
 		}
@@ -128,11 +128,11 @@ func TestAHubThatAnswersWithAnErrorIsThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.ask(t.Context()); err != nil {
-		t.Errorf("one with a certificate that nobody signed is waited for: %v", err)
+		t.Errorf("untrusted certificate: got transient error %v, want nil", err)
 	}
 }
 
-// answering answers each request, as a RoundTripper.
+// respondFunc is an http.RoundTripper that never fails.
 type answering func(*http.Request) *http.Response
 
 func (f answering) RoundTrip(r *http.Request) (*http.Response, error) { return f(r), nil }
@@ -145,7 +145,7 @@ func TestAHubThatSaysWhenToComeAgainIsNotAskedBefore(t *testing.T) {
 			res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: q}
 			if len(asked) == 1 {
 				res.StatusCode = http.StatusTooManyRequests
-				res.Header.Set("Retry-After", "8") // longer than one look may take
+				res.Header.Set("Retry-After", "8") // longer than probeTimeout
 			}
 			return res
 		})}, slog.New(slog.DiscardHandler))
@@ -156,12 +156,12 @@ func TestAHubThatSaysWhenToComeAgainIsNotAskedBefore(t *testing.T) {
 			t.Errorf("waited %v, %v", waited, err)
 		}
 		if len(asked) != 2 || asked[1].Sub(asked[0]) < 8*time.Second {
-			t.Errorf("asked at %v", asked)
+			t.Errorf("got requests at %v, want two at least 8s apart", asked)
 		}
 	})
 }
 
-// Where packets vanish a look takes long to fail, and the next one need not wait on top of that.
+// The time that a probe takes to fail counts toward the probe interval.
 func TestALookThatTookLongIsFollowedByTheNextAtOnce(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{0: reachEvery, reachEvery / 2: reachEvery, reachWithin: reachWithin} {
 		synctest.Test(t, func(t *testing.T) {
@@ -170,14 +170,14 @@ func TestALookThatTookLongIsFollowedByTheNextAtOnce(t *testing.T) {
 				if began = append(began, time.Now()); len(began) == 3 {
 					return nil
 				}
-				time.Sleep(took) // the bubble's clock
-				return errors.New("away")
+				time.Sleep(took) // synctest's fake clock
+				return errors.New("unreachable")
 			}}
 			if waited, err := r.await(t.Context()); !waited || err != nil {
 				t.Errorf("waited %v, %v", waited, err)
 			}
 			if first, second := began[1].Sub(began[0]), began[2].Sub(began[1]); first != want || second != want {
-				t.Errorf("looks that took %s came %s and %s apart, want %s", took, first, second, want)
+				t.Errorf("probes that took %s started %s and %s apart, want %s", took, first, second, want)
 			}
 		})
 	}

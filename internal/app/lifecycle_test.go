@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
-// electable is a manager, as far as its life asks it: what is added is started by the test.
+// fakeManager collects runnables so that the test can start them.
 type electable struct {
 	manager.Manager
 	cache.Cache
@@ -25,7 +25,7 @@ func (m *electable) GetCache() cache.Cache                 { return m }
 func (m *electable) WaitForCacheSync(context.Context) bool { return true }
 func (m *electable) Elected() <-chan struct{}              { return m.elected }
 func (m *electable) Add(r manager.Runnable) error          { m.added = append(m.added, r); return nil }
-func (m *electable) Start(context.Context) error           { return errors.New("the test starts its parts") }
+func (m *electable) Start(context.Context) error           { return errors.New("unexpected call to Start") }
 func (m *electable) start(ctx context.Context, leads bool) error {
 	for _, r := range m.added {
 		needs, ok := r.(manager.LeaderElectionRunnable)
@@ -39,7 +39,7 @@ func (m *electable) start(ctx context.Context, leads bool) error {
 	return nil
 }
 
-// Who stands by is ready to take over; who leads is ready when it has read all that it needs.
+// A standby replica is ready once its caches sync. The leader must also load its state.
 func TestALeaderIsReadyWhenItIsComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mgr, read := &electable{elected: make(chan struct{})}, make(chan struct{})
@@ -73,7 +73,7 @@ func TestALeaderIsReadyWhenItIsComplete(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- mgr.start(t.Context(), true) }()
 		synctest.Wait()
-		says("leading, and not complete", http.StatusServiceUnavailable)
+		says("leading but not synced", http.StatusServiceUnavailable)
 		close(read)
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestALeaderIsReadyWhenItIsComplete(t *testing.T) {
 	})
 }
 
-// Who is told to end before it is complete fails at nothing; what can't be read ends a life.
+// A failed sync stops the manager, but is not an error during shutdown.
 func TestALifeThatIsNeverComplete(t *testing.T) {
 	never := errors.New("no such kind")
 	mgr := &electable{elected: make(chan struct{})}
@@ -90,11 +90,11 @@ func TestALifeThatIsNeverComplete(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := mgr.start(t.Context(), true); !errors.Is(err, never) {
-		t.Errorf("it goes on: %v", err)
+		t.Errorf("got %v, want the sync error", err)
 	}
 	ended, end := context.WithCancel(t.Context())
 	end()
 	if err := mgr.start(ended, true); err != nil {
-		t.Errorf("told to end, it fails: %v", err)
+		t.Errorf("got %v during shutdown, want nil", err)
 	}
 }

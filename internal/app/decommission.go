@@ -15,18 +15,19 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// LeaveOptions are what `fairlead proxy leave` is told.
+// DecommissionOptions configures `fairlead proxy decommission`.
 type LeaveOptions struct {
 	Kubeconfig, Context string
 	Name, StateDir      string
-	// Dataplane that the proxy had; empty: as its Proxy says. It counts where no process runs.
+	// Dataplane names the data plane to clean up if the proxy is not running. It defaults to the one
+	// in the Proxy object.
 	Dataplane string
 	Timeout   time.Duration
 	Force     bool
 	Logger    *slog.Logger
 }
 
-// LeaveProxy returns once the proxy has left.
+// DecommissionProxy takes a proxy out of service and waits for that to complete.
 func LeaveProxy(ctx context.Context, o LeaveOptions) error {
 	klog.SetSlogLogger(o.Logger)
 	if err := checkProxyName(o.Name); err != nil {

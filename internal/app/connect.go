@@ -18,17 +18,20 @@ import (
 )
 
 const (
-	// reachEvery is the least time from one look for a hub that is away to the next, reachWithin how long it may take to answer one.
+	// probeInterval is the minimum time between probes of an unreachable hub. probeTimeout limits
+	// each probe.
 	reachEvery  = time.Second
 	reachWithin = 5 * time.Second
-	// settlesWithin is how long a hub may refuse what it allows: an API server that has just started knows no roles and no kinds yet.
+	// startupGracePeriod is how long API errors are retried. An API server that has just started
+	// rejects valid requests until it has loaded RBAC roles and CRDs.
 	settlesWithin = 30 * time.Second
 )
 
-// reach makes what needs a hub once there is one: a process that starts while its hub is away waits, and ends with no error.
+// connector delays startup until the hub is reachable, so that the process does not crash during an
+// outage.
 type reach struct {
 	host string
-	// ask is nil once the hub answers, whatever it says.
+	// probe returns nil if the hub responds, even with a client error.
 	ask func(context.Context) error
 	log *slog.Logger
 	why atomic.Pointer[string]
@@ -37,7 +40,7 @@ type reach struct {
 func newReach(cfg *rest.Config, log *slog.Logger) (*reach, error) {
 	c, err := discovery.NewDiscoveryClientForConfig(apiretry.WithRetryAfter(cfg))
 	if err != nil {
-		return nil, fmt.Errorf("making a client: %w", err)
+		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
 	return &reach{host: cfg.Host, log: log, ask: func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, reachWithin)
@@ -46,8 +49,8 @@ func newReach(cfg *rest.Config, log *slog.Logger) (*reach, error) {
 	}}, nil
 }
 
-// away leaves of an error what may pass by itself: nobody answers, or one who can't yet. A certificate that is not the
-// hub's is no such thing.
+// transientError returns err if it is a connection or server error, and nil otherwise. Certificate
+// errors and 4xx responses do not mean that the hub is down.
 func away(err error) error {
 	var wrong *tls.CertificateVerificationError
 	var answer apierrors.APIStatus
@@ -57,13 +60,14 @@ func away(err error) error {
 	return err
 }
 
-// refused says that an API server answered, with an error, or that it serves no kind that it is asked for.
+// isAPIError reports whether err is an error response from an API server or indicates an unknown
+// kind.
 func refused(err error) bool {
 	var answer apierrors.APIStatus
 	return errors.As(err, &answer) || meta.IsNoMatchError(err)
 }
 
-// Why says what is waited for; empty: nothing.
+// WaitReason returns the reason why the hub is unreachable, or "".
 func (r *reach) Why() string {
 	if why := r.why.Load(); why != nil {
 		return *why
@@ -71,7 +75,8 @@ func (r *reach) Why() string {
 	return ""
 }
 
-// until calls make once the hub answers, and again where make failed and the hub is away again, or refused while it may be starting.
+// connect calls create once the hub is reachable. It retries a failure if the hub has become
+// unreachable again, or returns an API error within startupGracePeriod.
 func (r *reach) until(ctx context.Context, make func() (*life, error)) (*life, error) {
 	began := time.Now()
 	for {
@@ -88,7 +93,7 @@ func (r *reach) until(ctx context.Context, make func() (*life, error)) (*life, e
 			return l, nil
 		case r.ask(ctx) != nil:
 		case refused(err) && time.Since(began) < settlesWithin:
-			r.log.Warn("the hub refuses what is needed; trying again", "hub", r.host, "err", err)
+			r.log.Warn("the hub rejected a request during startup; retrying", "hub", r.host, "err", err)
 			if err := r.pause(ctx, time.Now()); err != nil {
 				return nil, err
 			}
@@ -98,7 +103,7 @@ func (r *reach) until(ctx context.Context, make func() (*life, error)) (*life, e
 	}
 }
 
-// await fails when ctx ends only. waited: the hub was away.
+// await blocks until the hub is reachable or ctx is canceled. waited is true if any probe failed.
 func (r *reach) await(ctx context.Context) (waited bool, err error) {
 	for ; ; waited = true {
 		began := time.Now()
@@ -118,7 +123,7 @@ func (r *reach) await(ctx context.Context) (waited bool, err error) {
 	}
 }
 
-// pause waits until a look may follow one that began then: at once, if nobody answered that for long.
+// pause sleeps until probeInterval has passed since the start of the previous probe.
 func (r *reach) pause(ctx context.Context, began time.Time) error {
 	select {
 	case <-ctx.Done():

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// serving is a proxy that everything is plain about.
+// serving returns a live, up-to-date proxy with the given changes applied.
 func serving(name string, change ...func(*Proxy)) *Proxy {
 	p := &Proxy{
 		Name: name, Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true,
@@ -51,24 +51,24 @@ func TestProgrammed(t *testing.T) {
 		waiting  []string
 		problems int
 	}{
-		"no proxy":                        {},
-		"one":                             {proxies: []*Proxy{serving("a")}, done: true},
-		"all live ones":                   {proxies: []*Proxy{serving("a"), serving("b")}, done: true},
-		"one behind":                      {proxies: []*Proxy{serving("a"), serving("b", behind)}, waiting: []string{"b"}},
-		"a silent one holds up nobody":    {proxies: []*Proxy{serving("a"), serving("b", behind, silent)}, done: true},
-		"all silent":                      {proxies: []*Proxy{serving("a", silent)}},
-		"a fenced one holds up nobody":    {proxies: []*Proxy{serving("a"), serving("b", behind, out)}, done: true},
-		"a joining one holds up nobody":   {proxies: []*Proxy{serving("a"), serving("b", starting)}, done: true},
-		"only a joining one":              {proxies: []*Proxy{serving("a", starting)}},
-		"reports not here yet":            {proxies: []*Proxy{serving("a", late)}, waiting: []string{"a"}},
-		"its report could not be written": {proxies: []*Proxy{serving("a", heldBack)}, waiting: []string{"a"}},
-		"one was not heard of yet":        {proxies: []*Proxy{serving("a"), serving("b", unseen)}, waiting: []string{"b"}},
-		"a frozen one":                    {proxies: []*Proxy{serving("a"), serving("b", frozen)}, waiting: []string{"b"}},
-		"a frozen one that starts":        {proxies: []*Proxy{serving("a"), serving("b", frozen, starting)}, waiting: []string{"b"}},
-		"one whose ledger has thawed":     {proxies: []*Proxy{serving("a", thawed)}, done: true},
-		"a frozen silent one":             {proxies: []*Proxy{serving("a"), serving("b", frozen, silent)}, done: true},
-		"its report is truncated":         {proxies: []*Proxy{serving("a", report(v1alpha1.ProxyReport{Truncated: true}))}, waiting: []string{"a"}},
-		"refused":                         {proxies: []*Proxy{serving("a", refused), serving("b", refused)}, done: true, problems: 1},
+		"no proxy":                         {},
+		"one":                              {proxies: []*Proxy{serving("a")}, done: true},
+		"all live":                         {proxies: []*Proxy{serving("a"), serving("b")}, done: true},
+		"one behind":                       {proxies: []*Proxy{serving("a"), serving("b", behind)}, waiting: []string{"b"}},
+		"unreachable proxy does not block": {proxies: []*Proxy{serving("a"), serving("b", behind, silent)}, done: true},
+		"all unreachable":                  {proxies: []*Proxy{serving("a", silent)}},
+		"fenced proxy does not block":      {proxies: []*Proxy{serving("a"), serving("b", behind, out)}, done: true},
+		"starting proxy does not block":    {proxies: []*Proxy{serving("a"), serving("b", starting)}, done: true},
+		"only a starting proxy":            {proxies: []*Proxy{serving("a", starting)}},
+		"stale reports":                    {proxies: []*Proxy{serving("a", late)}, waiting: []string{"a"}},
+		"its report could not be written":  {proxies: []*Proxy{serving("a", heldBack)}, waiting: []string{"a"}},
+		"no renewal observed":              {proxies: []*Proxy{serving("a"), serving("b", unseen)}, waiting: []string{"b"}},
+		"frozen proxy":                     {proxies: []*Proxy{serving("a"), serving("b", frozen)}, waiting: []string{"b"}},
+		"frozen starting proxy":            {proxies: []*Proxy{serving("a"), serving("b", frozen, starting)}, waiting: []string{"b"}},
+		"resynchronized proxy":             {proxies: []*Proxy{serving("a", thawed)}, done: true},
+		"frozen unreachable proxy":         {proxies: []*Proxy{serving("a"), serving("b", frozen, silent)}, done: true},
+		"its report is truncated":          {proxies: []*Proxy{serving("a", report(v1alpha1.ProxyReport{Truncated: true}))}, waiting: []string{"a"}},
+		"refused":                          {proxies: []*Proxy{serving("a", refused), serving("b", refused)}, done: true, problems: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := JudgeProgrammed("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, c.proxies)
@@ -83,7 +83,7 @@ func TestProgrammed(t *testing.T) {
 	}
 }
 
-// A proxy's word on what it refuses counts where that on what it serves would.
+// A proxy's rejections are known only when it has acknowledged the LoadBalancer.
 func TestRefuses(t *testing.T) {
 	refused := report(v1alpha1.ProxyReport{Refused: []v1alpha1.RefusedFrontend{{LoadBalancer: "web", Port: 80}, {LoadBalancer: "other", Port: 81}}})
 	truncated := report(v1alpha1.ProxyReport{Truncated: true})
@@ -99,7 +99,7 @@ func TestRefuses(t *testing.T) {
 	}
 }
 
-// What was Programmed stays so, and so does what is said of its ports, whatever a new manager hasn't heard yet.
+// Port problems must stay visible after a manager restart or a hub change.
 func TestWhatIsKeptKeepsItsProblems(t *testing.T) {
 	refused := report(v1alpha1.ProxyReport{Refused: []v1alpha1.RefusedFrontend{{LoadBalancer: "web", Port: 80, Problem: v1alpha1.Problem{Reason: "PortInUse"}}}})
 	for _, change := range []func(*Proxy){unseen, frozen, thawed} {
@@ -121,7 +121,7 @@ func TestTrouble(t *testing.T) {
 		serving("f", unseen), serving("g", unseen, silent), serving("h", unseen, out), serving("i", unseen, starting),
 	})
 	if !slices.Equal(names(got.Frozen), []string{"b", "c"}) || !slices.Equal(names(got.Unseen), []string{"f", "i"}) || got.None() {
-		t.Errorf("frozen %v, unseen %v", names(got.Frozen), names(got.Unseen))
+		t.Errorf("got frozen %v, unverified %v", names(got.Frozen), names(got.Unseen))
 	}
 	if none := JudgeTrouble([]*Proxy{serving("a"), serving("b", silent)}); !none.None() {
 		t.Errorf("%+v", none)
@@ -130,17 +130,17 @@ func TestTrouble(t *testing.T) {
 		proxies []*Proxy
 		mute    bool
 	}{
-		"none":              {nil, true},
-		"registered":        {[]*Proxy{{Name: "a"}}, true},
-		"one has spoken":    {[]*Proxy{{Name: "a"}, {Name: "b", Boot: "b"}}, false},
-		"none that can":     {[]*Proxy{{Name: "a", Out: true}}, false},
-		"one that was left": {[]*Proxy{serving("a", out)}, false},
+		"none":                    {nil, true},
+		"registered":              {[]*Proxy{{Name: "a"}}, true},
+		"one has reported":        {[]*Proxy{{Name: "a"}, {Name: "b", Boot: "b"}}, false},
+		"fenced before reporting": {[]*Proxy{{Name: "a", Out: true}}, false},
+		"decommissioned":          {[]*Proxy{serving("a", out)}, false},
 	} {
 		if got := JudgeTrouble(c.proxies); got.Mute != c.mute || !got.None() {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	if text := FrozenText(got.Frozen); !strings.Contains(text, "what they had: b.") || !strings.Contains(text, "silent: c.") || !strings.Contains(text, "spec.fenced") {
+	if text := FrozenText(got.Frozen); !strings.Contains(text, "configuration: b.") || !strings.Contains(text, "unreachable: c.") || !strings.Contains(text, "spec.fenced") {
 		t.Error(text)
 	}
 }
@@ -163,24 +163,24 @@ func TestReleased(t *testing.T) {
 		change  func(*Release)
 		waiting []string
 	}{
-		"no proxy":                        {},
-		"gone":                            {proxies: []*Proxy{serving("a", gone)}},
-		"silence proves nothing":          {proxies: []*Proxy{serving("a")}, waiting: []string{"a"}},
-		"another life of the address":     {proxies: []*Proxy{serving("a", says("v", v1alpha1.ReportedGone, 0))}, waiting: []string{"a"}},
-		"open connections":                {proxies: []*Proxy{serving("a", says("u", v1alpha1.ReportedDraining, 3))}, waiting: []string{"a"}},
-		"gone in an earlier release":      {proxies: []*Proxy{serving("a", gone, behind)}, waiting: []string{"a"}},
-		"a silent one counts":             {proxies: []*Proxy{serving("a", gone), serving("b", silent)}, waiting: []string{"b"}},
-		"a silent one that had said so":   {proxies: []*Proxy{serving("a", gone, silent)}},
-		"a silent one that is ignored":    {proxies: []*Proxy{serving("a", gone), serving("b", silent)}, change: func(r *Release) { r.IgnoreSilent = true }},
-		"a fenced one doesn't count":      {proxies: []*Proxy{serving("a", gone), serving("b", silent, out)}},
-		"a frozen one counts":             {proxies: []*Proxy{serving("a", gone, frozen)}, waiting: []string{"a"}},
-		"one that never reported counts":  {proxies: []*Proxy{serving("a", gone), serving("b", starting)}, waiting: []string{"b"}},
-		"reports not here yet":            {proxies: []*Proxy{serving("a", gone, late)}, waiting: []string{"a"}},
-		"report could not be written":     {proxies: []*Proxy{serving("a", gone, heldBack)}, waiting: []string{"a"}},
-		"no renewal seen yet":             {proxies: []*Proxy{serving("a", gone, func(p *Proxy) { p.Renewed = false })}, waiting: []string{"a"}},
-		"the namespace is gone":           {proxies: []*Proxy{serving("a")}, change: func(r *Release) { r.Namespaces = nil }},
-		"the namespace is gone, it lags":  {proxies: []*Proxy{serving("a", behind)}, change: func(r *Release) { r.Namespaces = nil }, waiting: []string{"a"}},
-		"two namespaces, one word is due": {proxies: []*Proxy{serving("a", gone)}, change: func(r *Release) { r.Namespaces = []string{"prod", "test"} }, waiting: []string{"a"}},
+		"no proxy":                          {},
+		"gone":                              {proxies: []*Proxy{serving("a", gone)}},
+		"no report":                         {proxies: []*Proxy{serving("a")}, waiting: []string{"a"}},
+		"different Address UID":             {proxies: []*Proxy{serving("a", says("v", v1alpha1.ReportedGone, 0))}, waiting: []string{"a"}},
+		"open connections":                  {proxies: []*Proxy{serving("a", says("u", v1alpha1.ReportedDraining, 3))}, waiting: []string{"a"}},
+		"gone in an earlier release":        {proxies: []*Proxy{serving("a", gone, behind)}, waiting: []string{"a"}},
+		"unreachable proxy blocks":          {proxies: []*Proxy{serving("a", gone), serving("b", silent)}, waiting: []string{"b"}},
+		"unreachable after confirming":      {proxies: []*Proxy{serving("a", gone, silent)}},
+		"unreachable proxy is ignored":      {proxies: []*Proxy{serving("a", gone), serving("b", silent)}, change: func(r *Release) { r.IgnoreSilent = true }},
+		"fenced proxy does not block":       {proxies: []*Proxy{serving("a", gone), serving("b", silent, out)}},
+		"frozen proxy blocks":               {proxies: []*Proxy{serving("a", gone, frozen)}, waiting: []string{"a"}},
+		"starting proxy blocks":             {proxies: []*Proxy{serving("a", gone), serving("b", starting)}, waiting: []string{"b"}},
+		"stale reports":                     {proxies: []*Proxy{serving("a", gone, late)}, waiting: []string{"a"}},
+		"report could not be written":       {proxies: []*Proxy{serving("a", gone, heldBack)}, waiting: []string{"a"}},
+		"no renewal seen yet":               {proxies: []*Proxy{serving("a", gone, func(p *Proxy) { p.Renewed = false })}, waiting: []string{"a"}},
+		"the namespace is gone":             {proxies: []*Proxy{serving("a")}, change: func(r *Release) { r.Namespaces = nil }},
+		"namespace deleted, proxy behind":   {proxies: []*Proxy{serving("a", behind)}, change: func(r *Release) { r.Namespaces = nil }, waiting: []string{"a"}},
+		"one of two namespaces unconfirmed": {proxies: []*Proxy{serving("a", gone)}, change: func(r *Release) { r.Namespaces = []string{"prod", "test"} }, waiting: []string{"a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := address
@@ -207,16 +207,16 @@ func TestRemoved(t *testing.T) {
 		proxies []*Proxy
 		removed bool
 	}{
-		"no proxy":              {removed: true},
-		"gone":                  {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone))}, removed: true},
-		"draining":              {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedDraining))}},
-		"a reborn target":       {proxies: []*Proxy{serving("a", says("u", v1alpha1.ReportedGone))}},
-		"unhealthy isn't":       {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedUnhealthy))}},
-		"a silent one counts":   {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone)), serving("b", silent)}},
-		"one that left doesn't": {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone)), serving("b", silent, out)}, removed: true},
-		"behind":                {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), behind)}},
-		"no renewal seen yet":   {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), unseen)}},
-		"silent, but said so":   {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), unseen, silent)}, removed: true},
+		"no proxy":                            {removed: true},
+		"gone":                                {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone))}, removed: true},
+		"draining":                            {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedDraining))}},
+		"different target UID":                {proxies: []*Proxy{serving("a", says("u", v1alpha1.ReportedGone))}},
+		"unhealthy":                           {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedUnhealthy))}},
+		"unreachable proxy blocks":            {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone)), serving("b", silent)}},
+		"decommissioned proxy does not block": {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone)), serving("b", silent, out)}, removed: true},
+		"behind":                              {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), behind)}},
+		"no renewal seen yet":                 {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), unseen)}},
+		"unreachable after confirming":        {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), unseen, silent)}, removed: true},
 	} {
 		if got := len(JudgeRemoved(m, c.proxies)) == 0; got != c.removed {
 			t.Errorf("%s: removed is %v", name, got)
@@ -224,10 +224,10 @@ func TestRemoved(t *testing.T) {
 	}
 }
 
-// Who waits for a proxy that nobody ever ran is told what to do about it: by itself it goes on for ever.
+// A proxy that never ran blocks indefinitely, so the message must include the fix.
 func TestAProxyThatNeverRanIsToldApart(t *testing.T) {
 	starting := serving("b", starting)
-	for want, p := range map[string]*Proxy{"has not reported yet": starting, "has never run in this hub (start it, set spec.fenced on it, or delete its Proxy)": {Name: "b", Pool: "edge"}} {
+	for want, p := range map[string]*Proxy{"has not reported yet": starting, "has never connected to this hub (start it, or fence or delete its Proxy object)": {Name: "b", Pool: "edge"}} {
 		released, removed := JudgeReleased(Release{Name: "x", UID: "u"}, []*Proxy{p}), JudgeRemoved(Removal{Namespace: "prod"}, []*Proxy{p})
 		if len(released) != 1 || released[0].Why != want || len(removed) != 1 || removed[0].Why != want {
 			t.Errorf("want %q: %+v, %+v", want, released, removed)
@@ -235,7 +235,7 @@ func TestAProxyThatNeverRanIsToldApart(t *testing.T) {
 	}
 	fenced := &Proxy{Name: "b", Pool: "edge", Out: true}
 	if len(JudgeReleased(Release{Name: "x", UID: "u"}, []*Proxy{fenced})) > 0 || len(JudgeRemoved(Removal{Namespace: "prod"}, []*Proxy{fenced})) > 0 {
-		t.Error("fenced, and waited for")
+		t.Error("a fenced proxy blocks the release or removal")
 	}
 }
 
@@ -244,29 +244,29 @@ func TestLiveness(t *testing.T) {
 	l := NewLiveness()
 	l.List("a", "1", at(0))
 	if !l.Live("a", at(29)) || l.Live("a", at(30)) || l.Renewed("a") || l.Live("b", at(0)) {
-		t.Error("a lease of the first list is live for 30 s, and was not renewed")
+		t.Error("want a Lease from the initial list to be live for 30s and not renewed")
 	}
 	if l.See("a", "1", at(20)) {
-		t.Error("the same lease again is no renewal")
+		t.Error("an unchanged Lease counted as a renewal")
 	}
 	if !l.See("a", "2", at(25)) || !l.Live("a", at(54)) || !l.Renewed("a") {
-		t.Error("a renewal counts from when it was seen")
+		t.Error("want the timeout to restart when a renewal is observed")
 	}
 	l.See("b", "1", at(40))
 	if next, ok := l.NextSilence(at(41)); !ok || next != at(55) || !l.Renewed("b") {
-		t.Errorf("next silence at %v", next)
+		t.Errorf("got next expiry %v, want 55s", next)
 	}
 	l.Forget("a")
 	if l.Live("a", at(41)) {
 		t.Error("a deleted lease is live")
 	}
 	if _, ok := l.NextSilence(at(90)); ok {
-		t.Error("nobody is live any more")
+		t.Error("got a next expiry, want none after all Leases expired")
 	}
 }
 
-// TestMoreIsNeededNeverLess: whatever proxies say, one that doesn't speak never makes an answer truer,
-// and raising what is needed never turns no into yes.
+// Adding a proxy that has not reported, or requiring a later version, must never turn a pending
+// change into an acknowledged one.
 func TestMoreIsNeededNeverLess(t *testing.T) {
 	proxy := rapid.Custom(func(t *rapid.T) *Proxy {
 		p := serving(rapid.StringMatching(`[a-z]{1,3}`).Draw(t, "name"))
@@ -287,16 +287,16 @@ func TestMoreIsNeededNeverLess(t *testing.T) {
 		release := Release{Name: "x", UID: "u", Version: need[Addresses], Namespaces: []string{"prod"}}
 		judged := JudgeProgrammed("prod", "web", need, proxies)
 		if higher := JudgeProgrammed("prod", "web", more, proxies); higher.Done() && !judged.Done() {
-			t.Fatal("a higher need is met, a lower one isn't")
+			t.Fatal("a later version is acknowledged, but an earlier one is not")
 		}
 		mute := &Proxy{Name: "mute", Live: true, Renewed: true}
 		if len(JudgeReleased(release, append(slices.Clone(proxies), mute))) == 0 {
-			t.Fatal("released with a proxy that said nothing")
+			t.Fatal("released although a proxy has not reported")
 		}
 		if len(JudgeReleased(release, proxies)) == 0 {
 			for _, p := range proxies {
 				if !p.Out && (p.Reports["prod"] == nil || p.Through[Addresses] < release.Version) {
-					t.Fatalf("released, though %s said nothing of it", p.Name)
+					t.Fatalf("released although %s has not confirmed it", p.Name)
 				}
 			}
 		}
@@ -321,7 +321,7 @@ func TestVersions(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 	if _, err := ParseVersion("-1"); err == nil {
-		t.Error("-1 is taken for a version")
+		t.Error("ParseVersion(-1) succeeded, want an error")
 	}
 	if got := (Vector{LoadBalancers: 1, TargetGroups: 5}).Max(Vector{LoadBalancers: 2, TargetGroups: 4, Tenants: 1}); !maps.Equal(got, Vector{LoadBalancers: 2, TargetGroups: 5, Tenants: 1}) {
 		t.Errorf("%+v", got)

@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// targets makes a TargetGroup that LoadBalancers of that name select.
+// createTargetGroup creates a TargetGroup for the LoadBalancer with the same name.
 func (h *hub) targets(t *testing.T, name string, addresses ...string) {
 	t.Helper()
 	h.Create(t, &v1alpha1.TargetGroup{
@@ -24,7 +24,8 @@ func (h *hub) targets(t *testing.T, name string, addresses ...string) {
 	})
 }
 
-// balance makes a LoadBalancer over the TargetGroup of its name, as mend has it.
+// createCustomLoadBalancer creates a LoadBalancer that selects the TargetGroup with the same name,
+// after applying mutate to its spec.
 func (h *hub) balance(t *testing.T, name string, mend func(*clusterv1.LoadBalancerSpec)) {
 	t.Helper()
 	l := &clusterv1.LoadBalancer{
@@ -35,7 +36,7 @@ func (h *hub) balance(t *testing.T, name string, mend func(*clusterv1.LoadBalanc
 	h.Create(t, l)
 }
 
-// grant is the ledger's line of an address.
+// allocate creates an Address. holders maps LoadBalancer names to space-separated ports.
 func (h *hub) grant(t *testing.T, at netip.Addr, holders map[string]string) {
 	t.Helper()
 	a := &v1alpha1.Address{
@@ -60,18 +61,18 @@ func TestProxyResolvesTargetNames(t *testing.T) {
 		s.Ports = []clusterv1.Port{in("TCP", 8080, int32(h.echo.Port()))}
 	})
 	h.grant(t, v4, map[string]string{"named": "TCP/8080"})
-	poll.Eventually(t, soon, "an answer of a target that has a name", func(context.Context) error { return answers(netip.AddrPortFrom(v4, 8080)) })
+	poll.Eventually(t, soon, "a response from the DNS target", func(context.Context) error { return answers(netip.AddrPortFrom(v4, 8080)) })
 
-	// A name that nobody knows is told.
+	// The proxy reports a name that does not resolve.
 	h.targets(t, "lost", "lost.invalid")
 	h.balance(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", 9090, 80)} })
 	h.grant(t, h.Address(102), map[string]string{"lost": "TCP/9090"})
-	poll.Eventually(t, soon, "the report of the name", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the unresolved name to be reported", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
 		if err == nil && !slices.ContainsFunc(r.Members, func(m v1alpha1.ReportedMember) bool {
 			return m.Target == "lost" && m.Address == "lost.invalid" && m.State == v1alpha1.ReportedUnhealthy && m.Message != ""
 		}) {
-			err = fmt.Errorf("members: %+v", r.Members)
+			err = fmt.Errorf("targets: %+v", r.Members)
 		}
 		return err
 	})
