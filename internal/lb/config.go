@@ -259,9 +259,9 @@ const (
 
 func (e Effect) String() string {
 	if e == ServedWithout {
-		return "ServedWithout"
+		return "Degraded"
 	}
-	return "Refused"
+	return "Rejected"
 }
 
 // Problem explains why an object is rejected or one of its fields is ignored. Reason is an API

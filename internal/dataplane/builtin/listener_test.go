@@ -168,8 +168,8 @@ func TestCheckNamesWhatItCannotExpress(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d %s %s %s", p.Object.Port, p.Effect, p.Reason, p.Field))
 	}
 	want := []string{
-		"3 Refused NotSupported spec.ports.protocol", "7 Refused NotSupported spec.healthCheck.type",
-		"9 Refused NotSupported spec.proxyProtocol", "10 ServedWithout NotSupported spec.proxy.clientAddress",
+		"3 Rejected NotSupported spec.ports.protocol", "7 Rejected NotSupported spec.healthCheck.type",
+		"9 Rejected NotSupported spec.proxyProtocol", "10 Degraded NotSupported spec.proxy.clientAddress",
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
