@@ -31,7 +31,7 @@ func Names() []string {
 type RemoteHub interface {
 	targetsync.Elsewhere
 	clusterendpoint.Elsewhere
-	// Still returns why the agent must not write to the management cluster now, or "".
+	// PauseReason returns why the agent must not write to the management cluster now, or "".
 	Still() string
 }
 
@@ -41,7 +41,7 @@ type Options struct {
 	Controllers []string
 	Metrics     prometheus.Registerer
 	Versions    *kube.Versions
-	// Fleet and Backends are only set in the hub.
+	// The proxy tracker and the backends are only set in the hub.
 	Fleet    *proxytracker.Fleet
 	Backends backend.Registry
 }
@@ -63,7 +63,8 @@ func SetupRemote(m *setup.Manager, hub RemoteHub, metrics prometheus.Registerer)
 	return func(key types.NamespacedName) { queue.AddAfter(key.Namespace, key.Name, targetsync.Pause) }, nil
 }
 
-// add returns the queue of the targetsync controller, if it is enabled.
+// add sets up the enabled controllers. It returns the queue of the targetsync controller, if that
+// is enabled.
 func add(m *setup.Manager, o Options, who contract.Who, hub RemoteHub) (queue *kube.Queue, err error) {
 	reader, kinds := m.GetAPIReader(), m.GetRESTMapper()
 	for _, name := range Names() {

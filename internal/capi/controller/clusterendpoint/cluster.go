@@ -16,17 +16,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Served is a kind of Cluster API in the version that the hub serves; empty: it doesn't.
+// ServedKind returns the served version of a Cluster API kind. It is empty if the CRD is not
+// installed.
 func (r *Reconciler) Served(kind string) (schema.GroupVersionKind, error) {
 	return contract.Served(r.Kinds, kind)
 }
 
-// cluster reads one from the API server itself, for it is about to be written; nil: there is none.
+// getCluster reads a Cluster directly from the API server. It returns nil if the Cluster does not
+// exist.
 func (r *Reconciler) cluster(ctx context.Context, key types.NamespacedName) (*unstructured.Unstructured, error) {
 	return contract.Get(ctx, r.Reader, r.Kinds, key)
 }
 
-// still says why nothing may be written for a Cluster now; "": it may.
+// endpointPauseReason returns why the Cluster's endpoint must not be written now, or "".
 func still(c *unstructured.Unstructured) string {
 	switch {
 	case contract.Leaving(c):
@@ -37,7 +39,8 @@ func still(c *unstructured.Unstructured) string {
 	return ""
 }
 
-// surface writes host and port in one patch, if the Cluster or InfraCluster is still the one that was read.
+// patchEndpoint sets spec.controlPlaneEndpoint of a Cluster or InfraCluster, with optimistic
+// locking.
 func (r *Reconciler) surface(ctx context.Context, c *unstructured.Unstructured, h rules.HostPort) error {
 	old := c.DeepCopy()
 	if err := contract.SetEndpoint(c, h); err != nil {
@@ -46,11 +49,11 @@ func (r *Reconciler) surface(ctx context.Context, c *unstructured.Unstructured, 
 	if err := r.Client.Patch(ctx, c, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("writing the endpoint %s to %s %s/%s: %w", h, c.GetKind(), c.GetNamespace(), c.GetName(), err)
 	}
-	r.Logger.Info("endpoint surfaced", "kind", c.GetKind(), "name", c.GetNamespace()+"/"+c.GetName(), "endpoint", h.String())
+	r.Logger.Info("set control plane endpoint", "kind", c.GetKind(), "name", c.GetNamespace()+"/"+c.GetName(), "endpoint", h.String())
 	return nil
 }
 
-// inUse says whether a kubeconfig or a Machine may have been made from a Cluster's endpoint.
+// inUse reports whether a kubeconfig or a Machine may already depend on the Cluster's endpoint.
 func (r *Reconciler) inUse(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
 	if yes, err := r.kubeconfig(ctx, c); err != nil || yes {
 		return yes, err
@@ -62,12 +65,13 @@ func (r *Reconciler) inUse(ctx context.Context, c *unstructured.Unstructured) (b
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(kind)
 	if err := r.Reader.List(ctx, list, client.InNamespace(c.GetNamespace()), client.MatchingLabels{clusterv1.ClusterNameLabel: c.GetName()}, client.Limit(1)); err != nil {
-		return false, fmt.Errorf("looking for Machines of Cluster %s/%s: %w", c.GetNamespace(), c.GetName(), err)
+		return false, fmt.Errorf("listing Machines of Cluster %s/%s: %w", c.GetNamespace(), c.GetName(), err)
 	}
 	return len(list.Items) > 0, nil
 }
 
-// kubeconfig says whether a Cluster may have a kubeconfig.
+// hasKubeconfig reports whether the Cluster's kubeconfig Secret exists. To be safe, it returns true
+// if reading the Secret is forbidden.
 func (r *Reconciler) kubeconfig(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
 	secret := &metav1.PartialObjectMetadata{}
 	secret.SetGroupVersionKind(schema.GroupVersionKind{Version: "v1", Kind: "Secret"})
@@ -78,5 +82,5 @@ func (r *Reconciler) kubeconfig(ctx context.Context, c *unstructured.Unstructure
 	case apierrors.IsNotFound(err):
 		return false, nil
 	}
-	return false, fmt.Errorf("looking for the kubeconfig of Cluster %s/%s: %w", c.GetNamespace(), c.GetName(), err)
+	return false, fmt.Errorf("reading the kubeconfig Secret of Cluster %s/%s: %w", c.GetNamespace(), c.GetName(), err)
 }

@@ -1,15 +1,18 @@
-// Package clusterendpoint brings ClusterEndpoints to the Clusters of Cluster API that they are of, as internal/capi/endpoint decides:
+// Package clusterendpoint sets the control plane endpoint of Cluster API Clusters from their
+// ClusterEndpoints and LoadBalancers. Package internal/capi/endpoint makes the decisions. This
+// package gathers their inputs and then writes, in order:
 //
-//	ClusterEndpoints of a Cluster, ─┐                          ┌─▶ the generated ClusterEndpoint: created, changed or deleted
-//	their Services, Cluster ────────┤                          ├─▶ Cluster.spec.controlPlaneEndpoint, in one patch
-//	InfraCluster, control plane ────┼─▶ Facts ─▶ Decide ─▶ Plan ┼─▶ InfraCluster, where that must be told
-//	kubeconfig Secret, Machines ────┘                          └─▶ the conditions of each ClusterEndpoint
+//   - the generated ClusterEndpoint, which mirrors the Cluster's endpoint
+//   - the Cluster's spec.controlPlaneEndpoint
+//   - the role and endpoint of the control plane LoadBalancers
+//   - the InfraCluster's endpoint, if its provider needs it
+//   - the conditions of the LoadBalancers and ClusterEndpoints
 //
-// One Cluster at a time, read from the API server itself; the patch fails if it has changed since. Whether an endpoint is in
-// use is asked only where another one would be written over it; what can't be read counts as in use. A hub that serves no
-// Clusters has nothing to do: its ClusterEndpoints say so. Of Clusters the manager remembers metadata alone.
+// Only the metadata of Clusters is cached. Each reconcile reads its Cluster from the API server and
+// patches it with optimistic locking. Before it replaces an endpoint, it checks whether a
+// kubeconfig or Machine uses it, and assumes so if it may not read the kubeconfig Secret.
 //
-// InfraClusters and control plane objects are of many kinds, and aren't watched: they are read whenever the Cluster's spec or
-// a ClusterEndpoint changes, and Cluster API copies what they say to the Cluster's spec. One that is to be told and can't be
-// yet is looked at again in a while. So are Services, which may be many; those that are cached for others wake, too.
+// InfraClusters and control plane objects come in many kinds and are not watched. Cluster API
+// copies their endpoint to the Cluster's spec, which triggers a reconcile. InfraClusters that
+// cannot be updated yet are polled. Services are polled too, because only some are cached.
 package clusterendpoint

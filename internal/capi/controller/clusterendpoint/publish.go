@@ -22,30 +22,34 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// lookForNames is when a Cluster is looked at again of whose LoadBalancers none is known to be its control plane's: its
-// control plane object, which isn't watched, may name one.
+// namePollInterval is the requeue delay for a Cluster that has LoadBalancers without a role. Its
+// control plane object, which is not watched, may later select one by annotation.
 const lookForNames = time.Minute
 
-// fronts are the LoadBalancers that have to do with a Cluster's endpoint.
+// loadBalancerSet holds the LoadBalancers that are relevant to a Cluster's endpoint.
 type fronts struct {
-	// of its control plane, sorted by name.
+	// controlPlane lists the control plane LoadBalancers, sorted by name.
 	of []*clusterv1.LoadBalancer
-	// former ones say that they published one, and are of no control plane any more.
+	// former lists LoadBalancers that no longer serve the control plane but still have the
+	// EndpointPublished condition.
 	former []*clusterv1.LoadBalancer
-	// primary is the one whose endpoint is published; nil: none's is, for that reason, or because there is none.
+	// primary provides the Cluster's endpoint. If it is nil, problem explains why, unless there are
+	// no candidates.
 	primary *clusterv1.LoadBalancer
 	problem *rules.Problem
-	// foreign is why the one that the Cluster names isn't its own; "": it is, or isn't there.
+	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
+	// Cluster.
 	foreign string
-	// exists: there is a LoadBalancer of the name that the Cluster gives.
+	// exists is true if the LoadBalancer named by the Cluster exists.
 	exists bool
-	// unsaid: of some it isn't known of what role they are, and the Cluster names none.
+	// roleUnknown is true if a LoadBalancer has no role and the Cluster does not name any.
 	unsaid bool
-	// refused is why none of them publishes anything; "": they may.
+	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
 	refused string
 }
 
-// fronts reads those of a Cluster that names one of them, or none. Those that are being deleted count no more.
+// listLoadBalancers classifies a Cluster's LoadBalancers, ignoring those being deleted. named is
+// the LoadBalancer that the Cluster's annotations select, if any.
 func (r *Reconciler) fronts(ctx context.Context, cluster types.NamespacedName, named string, has rules.HostPort) (*fronts, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -59,7 +63,7 @@ func (r *Reconciler) fronts(ctx context.Context, cluster types.NamespacedName, n
 		switch {
 		case of != "" && of != cluster.Name:
 			if l.Name == named {
-				out.foreign = fmt.Sprintf("LoadBalancer %s is Cluster %s's", l.Name, of)
+				out.foreign = fmt.Sprintf("LoadBalancer %s belongs to Cluster %s", l.Name, of)
 			}
 		case of == "" && l.Name != named:
 		case l.DeletionTimestamp != nil:
@@ -77,14 +81,14 @@ func (r *Reconciler) fronts(ctx context.Context, cluster types.NamespacedName, n
 		return out, nil
 	}
 	var tenant *v1alpha1.Tenant
-	if r.Elsewhere == nil { // else Tenants are the hub's
+	if r.Elsewhere == nil { // Tenants only exist in the hub.
 		var err error
 		if tenant, err = kube.TenantOf(ctx, r.Client, cluster.Namespace); err != nil {
 			return nil, err
 		}
 	}
-	if tenant != nil { // whoever writes LoadBalancers there could send a Cluster's users elsewhere
-		out.refused = fmt.Sprintf("in the namespace of Tenant %s no endpoint is published: make the LoadBalancer, and its Cluster, in a namespace of no Tenant", tenant.Name)
+	if tenant != nil { // A tenant can write LoadBalancers here and could redirect the Cluster's clients.
+		out.refused = fmt.Sprintf("control plane endpoints are not published in the namespace of Tenant %s: create the LoadBalancer and its Cluster in a namespace that does not belong to a Tenant", tenant.Name)
 		return out, nil
 	}
 	var facts []rules.LoadBalancer
@@ -101,7 +105,8 @@ func (r *Reconciler) fronts(ctx context.Context, cluster types.NamespacedName, n
 	return out, nil
 }
 
-// fact is what the rules ask of the one that is published; nil: none is.
+// primaryInput converts the primary LoadBalancer for the endpoint rules. It returns nil if there is
+// none.
 func (f *fronts) fact() *rules.LoadBalancer {
 	if f.primary == nil {
 		return nil
@@ -110,7 +115,7 @@ func (f *fronts) fact() *rules.LoadBalancer {
 	return &out
 }
 
-// front is what the rules ask of a LoadBalancer.
+// loadBalancerInput extracts the fields of a LoadBalancer that the endpoint rules need.
 func front(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 	out := rules.LoadBalancer{Name: l.Name, Spec: hostPort(l.Spec.Endpoint)}
 	for i := range l.Spec.AlternateEndpoints {
@@ -132,8 +137,9 @@ func hostPort(e *clusterv1.Endpoint) rules.HostPort {
 	return rules.HostPort{Host: e.Host, Port: e.Port}
 }
 
-// confirm reads the one that is to be published from the API server itself, before somebody is told an address that it may
-// have lost since: what reaches a Cluster isn't taken back. An error that says so is a conflict.
+// verifyPrimary rereads the primary LoadBalancer from the API server and returns a conflict error
+// if the cached copy is stale. An endpoint cannot be withdrawn from a Cluster, so a stale address
+// must never be published.
 func (r *Reconciler) confirm(ctx context.Context, f *fronts) error {
 	l := &clusterv1.LoadBalancer{}
 	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(f.primary), l)
@@ -141,7 +147,7 @@ func (r *Reconciler) confirm(ctx context.Context, f *fronts) error {
 		return fmt.Errorf("reading LoadBalancer %s/%s: %w", f.primary.Namespace, f.primary.Name, err)
 	}
 	if err != nil || l.UID != f.primary.UID || l.DeletionTimestamp != nil || !same(front(l), front(f.primary)) {
-		return apierrors.NewConflict(clusterv1.GroupVersion.WithResource("loadbalancers").GroupResource(), f.primary.Name, fmt.Errorf("it has changed"))
+		return apierrors.NewConflict(clusterv1.GroupVersion.WithResource("loadbalancers").GroupResource(), f.primary.Name, fmt.Errorf("the cached object is out of date"))
 	}
 	return nil
 }
@@ -150,8 +156,8 @@ func same(a, b rules.LoadBalancer) bool {
 	return a.Up == b.Up && a.Spec == b.Spec && a.Granted == b.Granted
 }
 
-// tellFronts writes to the LoadBalancers what the Cluster says: their role, which proxies can't know otherwise, and to the one
-// that is published the endpoint, where it had none.
+// updateLoadBalancers sets spec.role on the control plane LoadBalancers, because proxies do not
+// read Clusters. If h is complete, it also becomes spec.endpoint of the primary.
 func (r *Reconciler) tellFronts(ctx context.Context, f *fronts, h rules.HostPort) error {
 	for _, l := range f.of {
 		old := l.DeepCopy()
@@ -165,12 +171,13 @@ func (r *Reconciler) tellFronts(ctx context.Context, f *fronts, h rules.HostPort
 		if err := r.Client.Patch(ctx, l, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
 			return fmt.Errorf("writing role and endpoint to LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}
-		r.Logger.Info("loadbalancer told", "loadbalancer", l.Namespace+"/"+l.Name, "role", string(l.Spec.Role), "endpoint", hostPort(l.Spec.Endpoint).String())
+		r.Logger.Info("updated LoadBalancer role and endpoint", "loadbalancer", l.Namespace+"/"+l.Name, "role", string(l.Spec.Role), "endpoint", hostPort(l.Spec.Endpoint).String())
 	}
 	return nil
 }
 
-// sayFronts writes the condition of each. What is said no more is taken away.
+// updateLoadBalancerStatus sets the EndpointPublished condition on control plane LoadBalancers and
+// removes it from former ones.
 func (r *Reconciler) sayFronts(ctx context.Context, f *fronts, of func(*clusterv1.LoadBalancer) metav1.Condition) error {
 	for _, l := range f.of {
 		next := l.DeepCopy()
@@ -191,7 +198,8 @@ func (r *Reconciler) sayFronts(ctx context.Context, f *fronts, of func(*clusterv
 	return nil
 }
 
-// published says what came of a LoadBalancer's endpoint, whose Cluster has the endpoint now.
+// publishedCondition returns the EndpointPublished condition of l, given the Cluster's current
+// endpoint.
 func (f *fronts) published(l *clusterv1.LoadBalancer, now rules.HostPort, p rules.Plan) metav1.Condition {
 	said := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {
 		return metav1.Condition{Status: status, Reason: reason, Message: message}
@@ -209,10 +217,10 @@ func (f *fronts) published(l *clusterv1.LoadBalancer, now rules.HostPort, p rule
 	case f.primary == nil && f.problem != nil:
 		return no(f.problem.Reason, f.problem.Message)
 	case f.primary != l:
-		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("LoadBalancer %s is the one whose endpoint the Cluster has", f.primary.Name))
+		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead", f.primary.Name))
 	case now.Whole() && (fact.Spec.Same(now) || slices.ContainsFunc(fact.Alternates, now.Same)):
 		if elsewhere(l, now.Host) {
-			return said(metav1.ConditionTrue, clusterv1.ReasonEndpointElsewhere, fmt.Sprintf("The Cluster has %s, and the LoadBalancer is served on %s: want that address in spec.addresses, or see that something forwards from there.", now, fact.Granted.Host))
+			return said(metav1.ConditionTrue, clusterv1.ReasonEndpointElsewhere, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in spec.addresses, or forward its traffic to the LoadBalancer.", now, fact.Granted.Host))
 		}
 		return said(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
 	case at >= 0:
@@ -220,10 +228,11 @@ func (f *fronts) published(l *clusterv1.LoadBalancer, now rules.HostPort, p rule
 	case p.Waits != "":
 		return no(clusterv1.ReasonPending, p.Waits)
 	}
-	return no(clusterv1.ReasonPending, "the Cluster's endpoint is to come")
+	return no(clusterv1.ReasonPending, "waiting for the Cluster's control plane endpoint to be set")
 }
 
-// elsewhere says that a host is an address, and none that a LoadBalancer is served on.
+// isUnassignedIP reports whether host is an IP address that differs from all addresses of l. It
+// returns false if l has none yet.
 func elsewhere(l *clusterv1.LoadBalancer, host string) bool {
 	want, err := netip.ParseAddr(host)
 	if err != nil || len(l.Status.Addresses) == 0 {
@@ -231,6 +240,6 @@ func elsewhere(l *clusterv1.LoadBalancer, host string) bool {
 	}
 	return !slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
 		is, err := netip.ParseAddr(a.Value)
-		return err != nil || is.Unmap() == want.Unmap() // a name may lead there
+		return err != nil || is.Unmap() == want.Unmap() // A hostname might resolve to the address.
 	})
 }

@@ -22,15 +22,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// frontName is that of the proposal's LoadBalancer.
 const frontName = "my-cluster-control-plane-lb"
 
-// names has an object name the LoadBalancer, as the proposal's loadBalancerRef does.
+// withLBName annotates an object to select lbName as its control plane LoadBalancer.
 func names(o *unstructured.Unstructured) {
 	o.SetAnnotations(map[string]string{lifecycle.NameAnnotation: frontName})
 }
 
-// balancer of the Cluster, with a port.
+// newLoadBalancer returns a LoadBalancer of the test Cluster with a UDP and a TCP port.
 func balancer(name string, change ...func(*clusterv1.LoadBalancer)) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, UID: types.UID(name + "-uid"), Generation: 1},
@@ -52,7 +51,7 @@ func onAddress(addresses ...string) func(*clusterv1.LoadBalancer) {
 	}
 }
 
-// served: its frontend exists; none of its members need be healthy.
+// programmed sets the Programmed condition, and an address if l has none.
 func served(l *clusterv1.LoadBalancer) {
 	if len(l.Status.Addresses) == 0 {
 		onAddress("192.0.2.7")(l)
@@ -68,7 +67,7 @@ func role(r clusterv1.Role) func(*clusterv1.LoadBalancer) {
 	return func(l *clusterv1.LoadBalancer) { l.Spec.Role = r }
 }
 
-// rest reconciles until nothing is written any more.
+// settle reconciles often enough to reach a steady state and returns the last result.
 func rest(t *testing.T, r *Reconciler) reconcile.Result {
 	t.Helper()
 	var out reconcile.Result
@@ -81,7 +80,8 @@ func rest(t *testing.T, r *Reconciler) reconcile.Result {
 	return out
 }
 
-// shows are the Cluster's endpoint, the ClusterEndpoint's with source, owner and type, and of each LoadBalancer role, endpoint and condition.
+// summarize returns one line for the Cluster's endpoint, one per ClusterEndpoint (endpoint, source,
+// owner), and one per LoadBalancer (name, role, endpoint, condition reason).
 func shows(t *testing.T, hub client.Client) []string {
 	t.Helper()
 	c := clusterWith("", 0)
@@ -110,7 +110,7 @@ func shows(t *testing.T, hub client.Client) []string {
 			text += fmt.Sprintf(" from %s of %s", of.Source, e.OwnerReferences[0].Kind)
 		}
 		if e.Spec.Type != clusterv1.ClusterEndpointAPIServer || of.Generated && e.Labels[clusterv1.ClusterNameLabel] != key.Name {
-			t.Errorf("ClusterEndpoint %+v", e)
+			t.Errorf("ClusterEndpoint has the wrong type or cluster label: %+v", e)
 		}
 		out = append(out, text)
 	}
@@ -120,7 +120,7 @@ func shows(t *testing.T, hub client.Client) []string {
 		if said := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); said != nil {
 			text += " " + said.Reason
 			if (said.Message == "") != (said.Reason == clusterv1.ReasonPublished) || said.ObservedGeneration != l.Generation {
-				t.Errorf("%s says %+v", l.Name, said)
+				t.Errorf("LoadBalancer %s has unexpected condition %+v", l.Name, said)
 			}
 		}
 		out = append(out, text)
@@ -131,7 +131,7 @@ func shows(t *testing.T, hub client.Client) []string {
 func wantShown(t *testing.T, hub client.Client, want ...string) {
 	t.Helper()
 	if got := shows(t, hub); !slices.Equal(got, want) {
-		t.Errorf("there is\n%s\nnot\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -140,7 +140,7 @@ const (
 	fill  = frontName + " ControlPlane "
 )
 
-// What a LoadBalancer publishes beside the scenarios of the proposal, which TestClusterEndpoints plays on an API server, and what not.
+// This test covers edge cases. The integration tests run the main scenarios against an API server.
 func TestWhatIsPublished(t *testing.T) {
 	plane := role(clusterv1.RoleControlPlane)
 	deleted := func(l *clusterv1.LoadBalancer) {
@@ -156,70 +156,69 @@ func TestWhatIsPublished(t *testing.T) {
 		objects []client.Object
 		want    []string
 	}{
-		// "If cp.Spec.Endpoint is empty, return early and wait for triggered re-reconciliation"
-		"not yet granted": {[]client.Object{clusterWith("", 0, names), balancer(frontName)}, []string{"Cluster -", fill + "- Pending"}},
-		"not yet served":  {[]client.Object{clusterWith("", 0, names), balancer(frontName, onAddress("192.0.2.7"))}, []string{"Cluster -", fill + "- Pending"}},
-		"equal, spelt otherwise": {
+		"no address yet":     {[]client.Object{clusterWith("", 0, names), balancer(frontName)}, []string{"Cluster -", fill + "- Pending"}},
+		"not programmed yet": {[]client.Object{clusterWith("", 0, names), balancer(frontName, onAddress("192.0.2.7"))}, []string{"Cluster -", fill + "- Pending"}},
+		"host differs only in case": {
 			[]client.Object{clusterWith(given, 443, names), balancer(frontName, served, at("TEST.example.com", 443))},
 			[]string{"Cluster test.example.com:443", "ClusterEndpoint test.example.com:443 from Cluster of Cluster", fill + "TEST.example.com:443 Published"},
 		},
-		"an alternate one": {
+		"alternate endpoint": {
 			[]client.Object{clusterWith(given, 443, names), balancer(frontName, served, at("other.example.com", 443), func(l *clusterv1.LoadBalancer) {
 				l.Spec.AlternateEndpoints = []clusterv1.Endpoint{{Host: given, Port: 443}}
 			})},
 			[]string{"Cluster test.example.com:443", "ClusterEndpoint test.example.com:443 from Cluster of Cluster", fill + "other.example.com:443 Published"},
 		},
-		"a worker's": {[]client.Object{clusterWith("", 0), balancer("workers", served, role(clusterv1.RoleWorkload))}, []string{"Cluster -", "workers Workload -"}},
-		"of no role": {[]client.Object{clusterWith("", 0), balancer("workers", served)}, []string{"Cluster -", "workers  -"}},
-		"of no role any more": {
+		"workload role": {[]client.Object{clusterWith("", 0), balancer("workers", served, role(clusterv1.RoleWorkload))}, []string{"Cluster -", "workers Workload -"}},
+		"role not set":  {[]client.Object{clusterWith("", 0), balancer("workers", served)}, []string{"Cluster -", "workers  -"}},
+		"role changed to workload": {
 			[]client.Object{clusterWith("", 0), balancer("workers", served, role(clusterv1.RoleWorkload), former)}, []string{"Cluster -", "workers Workload -"},
 		},
-		"of another Cluster": {
+		"belongs to another Cluster": {
 			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" })},
 			[]string{"Cluster -", frontName + "  -"},
 		},
-		"of no Cluster, and named": {
+		"selected by annotation only": {
 			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "" })},
 			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", fill + "192.0.2.7:6443 Published"},
 		},
-		"its default port": {
+		"default port": {
 			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, plane, func(l *clusterv1.LoadBalancer) { l.Spec.Ports = nil })},
 			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", fill + "192.0.2.7:6443 Published"},
 		},
-		"in an older generation": {
+		"stale Programmed condition": {
 			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, func(l *clusterv1.LoadBalancer) { l.Generation = 2 })},
 			[]string{"Cluster -", fill + "- Pending"},
 		},
 		"being deleted":   {[]client.Object{clusterWith("", 0, names), balancer(frontName, served, deleted)}, []string{"Cluster -", frontName + "  -"}},
 		"paused":          {[]client.Object{clusterWith("", 0, pausedNow), balancer(frontName, served, plane)}, []string{"Cluster -", fill + "- Pending"}},
 		"without Cluster": {[]client.Object{balancer(frontName, served, plane)}, []string{"Cluster -", fill + "- ClusterNotFound"}},
-		"half an endpoint": {[]client.Object{clusterWith("", 443, func(c *unstructured.Unstructured) {
+		"incomplete endpoint": {[]client.Object{clusterWith("", 443, func(c *unstructured.Unstructured) {
 			c.Object["spec"] = map[string]any{"controlPlaneEndpoint": map[string]any{"port": int64(443)}}
 		}), balancer(frontName, served, plane)}, []string{"Cluster :443", fill + "- EndpointIncomplete"}},
-		"two, one of them named": {
+		"two candidates, one selected": {
 			[]client.Object{clusterWith("", 0, names), balancer(frontName, served), balancer("internal", served, plane, onAddress("10.0.0.1"))},
 			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", "internal ControlPlane - NotPrimary", fill + "192.0.2.7:6443 Published"},
 		},
-		"two, none of them named": {
+		"two candidates, none selected": {
 			[]client.Object{clusterWith("", 0), balancer(frontName, served, plane), balancer("internal", served, plane)},
 			[]string{"Cluster -", "internal ControlPlane - NoPrimary", fill + "- NoPrimary"},
 		},
-		"two, and the Cluster has one's": {
+		"two candidates, one matches the Cluster": {
 			[]client.Object{clusterWith("192.0.2.7", 6443), balancer(frontName, served, plane), balancer("internal", onAddress("10.0.0.1"), served, plane)},
 			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", "internal ControlPlane - NotPrimary", fill + "192.0.2.7:6443 Published"},
 		},
-		"another that isn't there is named": {
+		"selected LoadBalancer is missing": {
 			[]client.Object{clusterWith("", 0, names), balancer("internal", served, plane)}, []string{"Cluster -", "internal ControlPlane - NotPrimary"},
 		},
-		"an address of somebody else's": {
+		"endpoint address is not assigned": {
 			[]client.Object{clusterWith("203.0.113.1", 6443, names), balancer(frontName, served)},
 			[]string{"Cluster 203.0.113.1:6443", "ClusterEndpoint 203.0.113.1:6443 from Cluster of Cluster", fill + "203.0.113.1:6443 EndpointElsewhere"},
 		},
-		"before a ClusterEndpoint of somebody's": {
+		"user's ClusterEndpoint takes precedence": {
 			[]client.Object{clusterWith("", 0, names), endpointAt("mine", key.Name, "new.example.com"), balancer(frontName, served)},
 			[]string{"Cluster new.example.com:6443", "ClusterEndpoint new.example.com:6443", fill + "new.example.com:6443 Published"},
 		},
-		"in a Tenant's namespace": {
+		"Tenant namespace": {
 			[]client.Object{clusterWith("", 0, names), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: key.Namespace}}, balancer(frontName, served)},
 			[]string{"Cluster -", frontName + "  - NotSupported"},
 		},
@@ -228,30 +227,31 @@ func TestWhatIsPublished(t *testing.T) {
 			r, hub := stage(t, interceptor.Funcs{}, c.objects...)
 			again := rest(t, r)
 			wantShown(t, hub, c.want...)
-			if again.RequeueAfter > 0 != (name == "of no role") {
-				t.Errorf("it is looked at again after %s", again.RequeueAfter)
+			if again.RequeueAfter > 0 != (name == "role not set") {
+				t.Errorf("unexpected RequeueAfter %s", again.RequeueAfter)
 			}
 		})
 	}
 }
 
-// What a cache shows that lags reaches no Cluster: the address may be somebody else's by now.
+// An address from a stale cache must not be published, because it may have been reallocated.
 func TestWhatIsPublishedIsReadAgain(t *testing.T) {
 	r, hub := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName, served))
 	_, r.Reader = stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName))
 	if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); !apierrors.IsConflict(err) {
-		t.Fatalf("%v is no conflict", err)
+		t.Fatalf("got error %v, want a conflict", err)
 	}
 	wantShown(t, hub, "Cluster -", frontName+"  -")
 }
 
-// A LoadBalancer that is deleted leaves the Cluster's endpoint, and what is generated goes over to the Cluster.
+// After the LoadBalancer is deleted, the Cluster keeps its endpoint and owns the regenerated
+// ClusterEndpoint.
 func TestADeletedLoadBalancerLeavesTheEndpoint(t *testing.T) {
 	l := balancer(frontName, served)
 	r, hub := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), l)
 	rest(t, r)
 	mirror := endpointAt(key.Name, key.Name, "")
-	for _, o := range []client.Object{l, mirror} { // as garbage collection does
+	for _, o := range []client.Object{l, mirror} { // Simulate garbage collection.
 		if err := hub.Delete(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
@@ -260,7 +260,7 @@ func TestADeletedLoadBalancerLeavesTheEndpoint(t *testing.T) {
 	wantShown(t, hub, "Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from Cluster of Cluster")
 }
 
-// Nothing is written at rest, and a LoadBalancer wakes the Clusters that it is of, or that name it.
+// A LoadBalancer enqueues the Cluster that it belongs to and the Clusters that name it.
 func TestLoadBalancersWakeTheirClusters(t *testing.T) {
 	writes := 0
 	count := interceptor.Funcs{Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
@@ -273,15 +273,15 @@ func TestLoadBalancersWakeTheirClusters(t *testing.T) {
 	wakes := func(l *clusterv1.LoadBalancer, want bool) {
 		t.Helper()
 		if got := r.OfLoadBalancer(t.Context(), l); (len(got) == 1 && got[0].NamespacedName == key) != want {
-			t.Errorf("%s wakes %v", l.Name, got)
+			t.Errorf("LoadBalancer %s maps to unexpected requests %v", l.Name, got)
 		}
 	}
-	wakes(l, false) // before the Cluster was looked at, which happens at the start
+	wakes(l, false) // The index is empty until the Cluster's first reconcile.
 	rest(t, r)
 	before := writes
 	rest(t, r)
 	if writes != before {
-		t.Errorf("%d writes at rest", writes-before)
+		t.Errorf("got %d writes in steady state, want 0", writes-before)
 	}
 	wakes(l, true)
 	wakes(balancer("other", bare), false)

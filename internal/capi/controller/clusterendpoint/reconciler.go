@@ -23,39 +23,42 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes; Reader reads from the API server itself.
+	// Client reads from the cache. Reader reads directly from the API server.
 	Client client.Client
 	Reader client.Reader
-	// Kinds says in which version the hub serves a kind, if at all.
+	// Mapper finds the served version of a kind.
 	Kinds meta.RESTMapper
-	// Events tells people about Clusters; nil: it doesn't.
+	// Events records events on Clusters. It may be nil.
 	Events kube.Recorder[*unstructured.Unstructured]
-	// Who this is; the manager, if not told.
+	// Component identifies this process in RBAC error messages. It defaults to the manager.
 	Who contract.Who
-	// Elsewhere speaks for the hub where that is another cluster than the Clusters'; nil: it is this one.
+	// RemoteHub is nil if the controller runs in the hub.
 	Elsewhere Elsewhere
 }
 
-// Elsewhere speaks for a hub that is another cluster than the Clusters'. It is safe for concurrent use.
+// RemoteHub gives access to a hub outside the management cluster. It must be safe for concurrent
+// use.
 type Elsewhere interface {
-	// Unsure asks the hub, and says why it isn't sure that what the status of a LoadBalancer here says is so there now; "": it is.
+	// VerifyStatus checks with the hub that the local status of l is current. It returns why that
+	// could not be confirmed, or "" on success.
 	Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string
 }
 
-// Reconciler reconciles the endpoint of one Cluster at a time, named by the request.
+// Reconciler reconciles control plane endpoints. Each request names a Cluster.
 type Reconciler struct {
 	Options
 
 	mu sync.Mutex
-	// named is the LoadBalancer that a Cluster calls its control plane's, and naming the Clusters that call one so.
+	// lbByCluster maps a Cluster to the LoadBalancer that it names. clustersByLB is the reverse
+	// index.
 	named  map[types.NamespacedName]string
 	naming map[types.NamespacedName]map[string]bool
-	// told is the last event about a Cluster.
+	// lastEvent holds the message of each Cluster's latest event.
 	told map[types.NamespacedName]string
-	// reached is where the Services of a Cluster's ClusterEndpoints were reached when it was looked at last.
+	// lastResolved holds each Cluster's resolved Service references from its last reconcile.
 	reached map[types.NamespacedName]services
 }
 
@@ -65,7 +68,7 @@ func New(o Options) *Reconciler {
 	return &Reconciler{Options: o, named: map[types.NamespacedName]string{}, naming: map[types.NamespacedName]map[string]bool{}, told: map[types.NamespacedName]string{}, reached: map[types.NamespacedName]services{}}
 }
 
-// Reconcile brings a Cluster and its ClusterEndpoints together.
+// Reconcile syncs a Cluster's endpoint with its ClusterEndpoints and LoadBalancers.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	all, err := r.endpoints(ctx, req.NamespacedName)
 	if err != nil {
@@ -80,7 +83,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if err := r.orphans(ctx, req.NamespacedName); err != nil {
 			return reconcile.Result{}, err
 		}
-		text := fmt.Sprintf("There is no Cluster %s in this namespace: create it, or delete the ClusterEndpoint.", req.Name)
+		text := fmt.Sprintf("Cluster %s not found in this namespace: create it, or delete the ClusterEndpoint.", req.Name)
 		return reconcile.Result{}, r.say(ctx, all, nil, func(*clusterv1.ClusterEndpoint) []metav1.Condition {
 			return []metav1.Condition{{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonClusterNotFound, Message: text}}
 		})
@@ -118,7 +121,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	for i := range all {
 		facts.Endpoints = append(facts.Endpoints, at.read(&all[i]))
 	}
-	// What is accepted and doesn't parse accepts nothing; the condition goes on to say what is to be accepted.
+	// An invalid annotation is ignored. The condition keeps showing the value to set.
 	if h, err := rules.Parse(c.GetAnnotations()[clusterv1.AcceptEndpointAnnotation]); err == nil {
 		facts.Accepted = h
 	}
@@ -165,11 +168,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	told, again := r.judgeTold(infra, contract.Endpoint(c), plan)
 	if (plan.Primary == "" || at[plan.Primary].lacks != nil) && front.primary == nil {
-		told, again = nil, 0 // nobody asked for it, or for what can't be said yet
+		told, again = nil, 0 // There is no endpoint to propagate to the InfraCluster yet.
 	}
 	switch {
 	case conflicts(plan):
-		again = lookAgain // what it is in use by isn't watched
+		again = lookAgain // The kubeconfig Secret and Machines that block the change are not watched.
 	case unsure:
 		again = askAgain
 	case again == 0 && front.unsaid:
@@ -188,7 +191,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	})
 }
 
-// orphans says of LoadBalancers of control planes that there is no such Cluster.
+// reportClusterNotFound sets the ClusterNotFound reason on the control plane LoadBalancers of a
+// missing Cluster.
 func (r *Reconciler) orphans(ctx context.Context, cluster types.NamespacedName) error {
 	front, err := r.fronts(ctx, cluster, "", rules.HostPort{})
 	if err != nil || front.refused != "" {
@@ -197,17 +201,18 @@ func (r *Reconciler) orphans(ctx context.Context, cluster types.NamespacedName) 
 	return r.sayFronts(ctx, front, func(*clusterv1.LoadBalancer) metav1.Condition {
 		return metav1.Condition{
 			Status: metav1.ConditionFalse, Reason: clusterv1.ReasonClusterNotFound,
-			Message: fmt.Sprintf("There is no Cluster %s in this namespace: create it, or name another one in spec.clusterName.", cluster.Name),
+			Message: fmt.Sprintf("Cluster %s not found in this namespace: create it, or correct spec.clusterName.", cluster.Name),
 		}
 	})
 }
 
-// conflicts says that a ClusterEndpoint is kept from its Cluster by the endpoint that that has.
+// hasConflict reports whether a ClusterEndpoint conflicts with the Cluster's existing endpoint.
 func conflicts(p rules.Plan) bool {
 	return slices.ContainsFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonEndpointConflict && x.Of == "" })
 }
 
-// generatedFrom is what the endpoint came from of the one that is to be generated; empty: none is.
+// generatedFrom returns the source of the planned generated ClusterEndpoint, or "" if none is
+// planned.
 func generatedFrom(p rules.Plan) rules.Source {
 	if p.Generated == nil {
 		return ""
@@ -215,7 +220,7 @@ func generatedFrom(p rules.Plan) rules.Source {
 	return p.Generated.Source
 }
 
-// endpoints are a Cluster's, sorted by name; those that are being deleted count no more.
+// listEndpoints returns a Cluster's ClusterEndpoints sorted by name, except those being deleted.
 func (r *Reconciler) endpoints(ctx context.Context, cluster types.NamespacedName) ([]clusterv1.ClusterEndpoint, error) {
 	list := &clusterv1.ClusterEndpointList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace)); err != nil {
@@ -236,13 +241,13 @@ func read(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
 	}
 }
 
-// surfaced says that the Cluster was seen to have what a ClusterEndpoint says now.
+// isSurfaced reports whether the current generation of e has been applied to its Cluster.
 func surfaced(e *clusterv1.ClusterEndpoint) bool {
 	c := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == e.Generation
 }
 
-// judge says what came of a ClusterEndpoint of a Cluster that has the endpoint now.
+// surfacedCondition returns the Surfaced condition of e, given the Cluster's current endpoint.
 func judge(e *clusterv1.ClusterEndpoint, at services, now rules.HostPort, p rules.Plan) metav1.Condition {
 	of := at.read(e)
 	out := metav1.Condition{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse}
@@ -256,23 +261,24 @@ func judge(e *clusterv1.ClusterEndpoint, at services, now rules.HostPort, p rule
 	case of.Same(now) && of.Lacks == nil:
 		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonSurfaced, at[e.Name].note
 	case !of.Generated && p.Primary != "" && p.Primary != e.Name:
-		out.Reason, out.Message = clusterv1.ReasonNotPrimary, fmt.Sprintf("ClusterEndpoint %s is primary.", p.Primary)
+		out.Reason, out.Message = clusterv1.ReasonNotPrimary, fmt.Sprintf("The Cluster uses the primary ClusterEndpoint %s instead.", p.Primary)
 	case len(mine) > 0:
 		out.Reason, out.Message = mine[0].Reason, diag.Sentence(mine[0].Message)
 	case of.Lacks != nil && p.Primary == e.Name:
 		out.Reason, out.Message = of.Lacks.Reason, diag.Sentence(of.Lacks.Message)
 		if now.Whole() {
-			out.Message += fmt.Sprintf(" The Cluster keeps %s.", now)
+			out.Message += fmt.Sprintf(" The Cluster keeps %s as its endpoint.", now)
 		}
 	case p.Waits != "":
 		out.Reason, out.Message = clusterv1.ReasonPending, diag.Sentence(p.Waits)
 	default:
-		out.Reason, out.Message = clusterv1.ReasonPending, "The Cluster's endpoint is to come."
+		out.Reason, out.Message = clusterv1.ReasonPending, "Waiting for the Cluster's control plane endpoint to be set."
 	}
 	return out
 }
 
-// say writes where each one's Service is reached, and its conditions. What is said no more is taken away.
+// updateEndpointStatus writes the resolved Service address and the conditions of each
+// ClusterEndpoint. It removes conditions that no longer apply.
 func (r *Reconciler) say(ctx context.Context, all []clusterv1.ClusterEndpoint, at services, of func(*clusterv1.ClusterEndpoint) []metav1.Condition) error {
 	for i := range all {
 		e := &all[i]

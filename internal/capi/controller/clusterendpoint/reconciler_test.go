@@ -27,7 +27,7 @@ import (
 
 var key = types.NamespacedName{Namespace: "ns", Name: "my-cluster"}
 
-// stage is a hub that serves Clusters and Machines, with a reconciler.
+// newTestReconciler returns a Reconciler and its fake client, which knows the Cluster API kinds.
 func stage(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconciler, client.Client) {
 	t.Helper()
 	scheme, kinds := runtime.NewScheme(), meta.NewDefaultRESTMapper([]schema.GroupVersion{
@@ -87,7 +87,6 @@ func machineOf(cluster string) *unstructured.Unstructured {
 	return m
 }
 
-// What another endpoint may be written over, and what it may not.
 func TestWhatIsInUseStays(t *testing.T) {
 	secret := func(name string) client.Object {
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name}}
@@ -109,21 +108,21 @@ func TestWhatIsInUseStays(t *testing.T) {
 		host    string
 		reason  string
 	}{
-		"nothing is made from it":              {clusterWith("old.example.com", 6443), nil, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
-		"its kubeconfig":                       {clusterWith("old.example.com", 6443), []client.Object{secret("my-cluster-kubeconfig")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
-		"another's kubeconfig":                 {clusterWith("old.example.com", 6443), []client.Object{secret("other-kubeconfig")}, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
-		"whether there is one can't be read":   {clusterWith("old.example.com", 6443), nil, denied, "old.example.com", clusterv1.ReasonEndpointConflict},
-		"a Machine":                            {clusterWith("old.example.com", 6443), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
-		"another's Machine":                    {clusterWith("old.example.com", 6443), []client.Object{machineOf("other")}, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
-		"accepted":                             {clusterWith("old.example.com", 6443, annotated(clusterv1.AcceptEndpointAnnotation, "new.example.com:6443")), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
-		"another is accepted":                  {clusterWith("old.example.com", 6443, annotated(clusterv1.AcceptEndpointAnnotation, "third.example.com:6443")), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
-		"what is accepted is no endpoint":      {clusterWith("old.example.com", 6443, annotated(clusterv1.AcceptEndpointAnnotation, "yes")), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
-		"the same":                             {clusterWith("NEW.example.com", 6443), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "NEW.example.com", clusterv1.ReasonSurfaced},
-		"paused":                               {clusterWith("", 0, pausedSpec), nil, interceptor.Funcs{}, "", clusterv1.ReasonPending},
-		"paused by annotation":                 {clusterWith("", 0, annotated(clusterv1.PausedAnnotation, "")), nil, interceptor.Funcs{}, "", clusterv1.ReasonPending},
-		"on its way to another hub":            {clusterWith("", 0, annotated(clusterv1.MoveAnnotation, "")), nil, interceptor.Funcs{}, "", clusterv1.ReasonPending},
-		"half an endpoint, of another":         {clusterWith("old.example.com", 0), nil, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointIncomplete},
-		"half an endpoint, which is completed": {clusterWith("new.example.com", 0), nil, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
+		"not in use":                          {clusterWith("old.example.com", 6443), nil, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
+		"kubeconfig exists":                   {clusterWith("old.example.com", 6443), []client.Object{secret("my-cluster-kubeconfig")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
+		"kubeconfig of another Cluster":       {clusterWith("old.example.com", 6443), []client.Object{secret("other-kubeconfig")}, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
+		"reading the kubeconfig is forbidden": {clusterWith("old.example.com", 6443), nil, denied, "old.example.com", clusterv1.ReasonEndpointConflict},
+		"Machine exists":                      {clusterWith("old.example.com", 6443), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
+		"Machine of another Cluster":          {clusterWith("old.example.com", 6443), []client.Object{machineOf("other")}, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
+		"accepted":                            {clusterWith("old.example.com", 6443, annotated(clusterv1.AcceptEndpointAnnotation, "new.example.com:6443")), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
+		"different endpoint accepted":         {clusterWith("old.example.com", 6443, annotated(clusterv1.AcceptEndpointAnnotation, "third.example.com:6443")), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
+		"invalid accept annotation":           {clusterWith("old.example.com", 6443, annotated(clusterv1.AcceptEndpointAnnotation, "yes")), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointConflict},
+		"same endpoint":                       {clusterWith("NEW.example.com", 6443), []client.Object{machineOf("my-cluster")}, interceptor.Funcs{}, "NEW.example.com", clusterv1.ReasonSurfaced},
+		"paused":                              {clusterWith("", 0, pausedSpec), nil, interceptor.Funcs{}, "", clusterv1.ReasonPending},
+		"paused by annotation":                {clusterWith("", 0, annotated(clusterv1.PausedAnnotation, "")), nil, interceptor.Funcs{}, "", clusterv1.ReasonPending},
+		"Cluster is being moved":              {clusterWith("", 0, annotated(clusterv1.MoveAnnotation, "")), nil, interceptor.Funcs{}, "", clusterv1.ReasonPending},
+		"missing port, different host":        {clusterWith("old.example.com", 0), nil, interceptor.Funcs{}, "old.example.com", clusterv1.ReasonEndpointIncomplete},
+		"missing port, same host":             {clusterWith("new.example.com", 0), nil, interceptor.Funcs{}, "new.example.com", clusterv1.ReasonSurfaced},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := endpointAt("mine", key.Name, "new.example.com")
@@ -132,28 +131,27 @@ func TestWhatIsInUseStays(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Nothing tells of a kubeconfig that is deleted, or of a right that is given.
+			// A conflict needs polling, because neither Secrets nor RBAC changes are watched.
 			if (result.RequeueAfter > 0) != (c.reason == clusterv1.ReasonEndpointConflict) {
-				t.Errorf("it is looked at again after %s", result.RequeueAfter)
+				t.Errorf("unexpected RequeueAfter %s", result.RequeueAfter)
 			}
 			if err := hub.Get(t.Context(), key, c.cluster); err != nil {
 				t.Fatal(err)
 			}
 			if got := contract.Endpoint(c.cluster); got.Host != c.host || got.Whole() != (c.reason == clusterv1.ReasonSurfaced || c.reason == clusterv1.ReasonEndpointConflict) {
-				t.Errorf("the Cluster has %+v", got)
+				t.Errorf("unexpected Cluster endpoint %+v", got)
 			}
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {
 				t.Fatal(err)
 			}
 			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 			if said == nil || said.Reason != c.reason || said.ObservedGeneration != 1 || (said.Message == "") != (c.reason == clusterv1.ReasonSurfaced) {
-				t.Errorf("it says %+v", said)
+				t.Errorf("unexpected condition %+v", said)
 			}
 		})
 	}
 }
 
-// A Cluster that somebody changed since it was read isn't written, and nothing is said of it before it is read again.
 func TestAChangedClusterIsNotWritten(t *testing.T) {
 	changed := false
 	r, hub := stage(t, interceptor.Funcs{Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
@@ -173,7 +171,7 @@ func TestAChangedClusterIsNotWritten(t *testing.T) {
 		return c.Patch(ctx, o, p, opts...)
 	}}, clusterWith("", 0), endpointAt("mine", key.Name, "new.example.com"), machineOf(key.Name))
 	if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); !apierrors.IsConflict(err) {
-		t.Fatalf("%v is no conflict", err)
+		t.Fatalf("got error %v, want a conflict", err)
 	}
 	if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 		t.Fatal(err)
@@ -184,7 +182,8 @@ func TestAChangedClusterIsNotWritten(t *testing.T) {
 	}
 }
 
-// A Cluster has one generated ClusterEndpoint, whatever another's is called and however many there were.
+// A Cluster ends up with at most one generated ClusterEndpoint, despite name conflicts and
+// duplicates.
 func TestOneIsGenerated(t *testing.T) {
 	twice := func(name string) *clusterv1.ClusterEndpoint {
 		e := endpointAt(name, key.Name, "old.example.com")
@@ -195,11 +194,11 @@ func TestOneIsGenerated(t *testing.T) {
 		objects []client.Object
 		want    string
 	}{
-		"there is none":           {nil, "my-cluster=new.example.com"},
-		"another's has its name":  {[]client.Object{endpointAt("my-cluster", "other", "other.example.com")}, "my-cluster-generated=new.example.com"},
-		"there are two":           {[]client.Object{twice("a"), twice("b")}, "a=new.example.com"},
-		"somebody made one":       {[]client.Object{twice("a"), endpointAt("mine", key.Name, "new.example.com")}, "mine=new.example.com"},
-		"it is there, and is old": {[]client.Object{twice("my-cluster")}, "my-cluster=new.example.com"},
+		"none exists":                  {nil, "my-cluster=new.example.com"},
+		"name used by another Cluster": {[]client.Object{endpointAt("my-cluster", "other", "other.example.com")}, "my-cluster-generated=new.example.com"},
+		"duplicates":                   {[]client.Object{twice("a"), twice("b")}, "a=new.example.com"},
+		"user-created one exists":      {[]client.Object{twice("a"), endpointAt("mine", key.Name, "new.example.com")}, "mine=new.example.com"},
+		"outdated":                     {[]client.Object{twice("my-cluster")}, "my-cluster=new.example.com"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, hub := stage(t, interceptor.Funcs{}, append(c.objects, clusterWith("new.example.com", 6443))...)
@@ -220,7 +219,7 @@ func TestOneIsGenerated(t *testing.T) {
 				}
 			}
 			if strings.Join(got, " ") != c.want {
-				t.Errorf("%s, not %s", got, c.want)
+				t.Errorf("got %s, want %s", got, c.want)
 			}
 			if err := hub.Get(t.Context(), key, clusterWith("", 0)); err != nil {
 				t.Fatal(err)
@@ -229,8 +228,8 @@ func TestOneIsGenerated(t *testing.T) {
 	}
 }
 
-// A Cluster that was deleted and made again under its name gets nothing of what mirrored the one before; the same one that an
-// applier wiped does. One that has the same endpoint, as one that was restored elsewhere has, keeps what is known of where it came from.
+// A cleared endpoint is restored from the generated ClusterEndpoint only if the Cluster's UID
+// matches. A Cluster with a new UID but the same endpoint, as after a restore, adopts the object.
 func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 	infra := refersTo("infrastructureRef", infrastructure, "Metal3Cluster")
 	pausedNow := func(c *unstructured.Unstructured) {
@@ -238,18 +237,18 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		cluster *unstructured.Unstructured
-		noted   string // on the mirror
-		want    string // the Cluster's host
-		mirror  string // host, whose, source, owner, and what is said of it
+		noted   string // The Cluster UID recorded on the generated ClusterEndpoint.
+		want    string // The Cluster's expected host.
+		mirror  string // The ClusterEndpoint's expected host, Cluster UID, source, owner and reason.
 	}{
-		"the same Cluster":                  {clusterWith("", 0), "cluster-uid", "old.example.com", "old.example.com cluster-uid InfraCluster before LegacyEndpoint"},
-		"another of its name":               {clusterWith("", 0), "uid-before", "", ""},
-		"it isn't said which":               {clusterWith("", 0), "", "", ""},
-		"another, which has an endpoint":    {clusterWith("new.example.com", 6443), "uid-before", "new.example.com", "new.example.com cluster-uid Cluster cluster-uid Surfaced"},
-		"another, which has the same":       {clusterWith("old.example.com", 6443, infra), "uid-before", "old.example.com", "old.example.com cluster-uid InfraCluster its-uid LegacyEndpoint"},
-		"it isn't said which, but the same": {clusterWith("old.example.com", 6443, infra), "", "old.example.com", "old.example.com cluster-uid InfraCluster its-uid LegacyEndpoint"},
-		"another, its InfraCluster is gone": {clusterWith("old.example.com", 6443), "uid-before", "old.example.com", "old.example.com cluster-uid InfraCluster cluster-uid LegacyEndpoint"},
-		"another, of which nothing's done":  {clusterWith("", 0, pausedNow), "uid-before", "", "old.example.com uid-before InfraCluster before Pending"},
+		"same UID":                       {clusterWith("", 0), "cluster-uid", "old.example.com", "old.example.com cluster-uid InfraCluster before LegacyEndpoint"},
+		"new UID":                        {clusterWith("", 0), "uid-before", "", ""},
+		"no recorded UID":                {clusterWith("", 0), "", "", ""},
+		"new UID, different endpoint":    {clusterWith("new.example.com", 6443), "uid-before", "new.example.com", "new.example.com cluster-uid Cluster cluster-uid Surfaced"},
+		"new UID, same endpoint":         {clusterWith("old.example.com", 6443, infra), "uid-before", "old.example.com", "old.example.com cluster-uid InfraCluster its-uid LegacyEndpoint"},
+		"no recorded UID, same endpoint": {clusterWith("old.example.com", 6443, infra), "", "old.example.com", "old.example.com cluster-uid InfraCluster its-uid LegacyEndpoint"},
+		"new UID, no InfraCluster":       {clusterWith("old.example.com", 6443), "uid-before", "old.example.com", "old.example.com cluster-uid InfraCluster cluster-uid LegacyEndpoint"},
+		"new UID, paused":                {clusterWith("", 0, pausedNow), "uid-before", "", "old.example.com uid-before InfraCluster before Pending"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mirror := endpointAt(key.Name, key.Name, "old.example.com")
@@ -268,7 +267,7 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := contract.Endpoint(c.cluster).Host; got != c.want {
-				t.Errorf("the Cluster has %q, not %q", got, c.want)
+				t.Errorf("Cluster host = %q, want %q", got, c.want)
 			}
 			got := ""
 			e := &clusterv1.ClusterEndpoint{}
@@ -280,17 +279,16 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 					e.Spec.Host, e.Annotations[clusterv1.GeneratedForAnnotation], e.Annotations[clusterv1.GeneratedFromAnnotation], string(e.OwnerReferences[0].UID), said.Reason,
 				}, " ")
 				if len(e.OwnerReferences) != 1 {
-					t.Errorf("%+v own it", e.OwnerReferences)
+					t.Errorf("got owners %+v, want exactly one", e.OwnerReferences)
 				}
 			}
 			if got != c.mirror {
-				t.Errorf("the mirror is %q, not %q", got, c.mirror)
+				t.Errorf("generated ClusterEndpoint = %q, want %q", got, c.mirror)
 			}
 		})
 	}
 }
 
-// At rest nothing is written.
 func TestNothingIsWrittenAtRest(t *testing.T) {
 	writes := 0
 	count := interceptor.Funcs{
@@ -318,12 +316,12 @@ func TestNothingIsWrittenAtRest(t *testing.T) {
 		}
 		if i == 0 {
 			if writes != 2 {
-				t.Errorf("%d writes, not a status each", writes)
+				t.Errorf("got %d writes, want one per ClusterEndpoint", writes)
 			}
 			writes = 0
 		}
 	}
 	if writes != 0 {
-		t.Errorf("%d writes at rest", writes)
+		t.Errorf("got %d writes in steady state, want 0", writes)
 	}
 }

@@ -18,29 +18,31 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// A Service that lacks something is looked at again in a quarter of the time since that was seen first, within these bounds; one that lacks
-// nothing after followAgain. Services are many, and not all of them are watched.
+// Referenced Services are polled because not all of them are watched. A Service with a problem is
+// polled after a quarter of the problem's age, within the retry bounds. Other Services are polled
+// every serviceResyncInterval.
 const (
 	soonest     = 5 * time.Second
 	latest      = 30 * time.Second
 	followAgain = 2 * time.Minute
 )
 
-// reached is where the Service of a ClusterEndpoint is reached.
+// serviceEndpoint is the result of resolving a ClusterEndpoint's spec.serviceRef.
 type reached struct {
 	rules.HostPort
-	// note says what address that is.
+	// note describes the address in the condition message.
 	note string
-	// lacks is why it is reached nowhere; nil: it is.
+	// problem explains why the Service has no usable address, or is nil.
 	lacks *rules.Problem
-	// since is when this was seen first.
+	// since is when problem last changed.
 	since time.Time
 }
 
-// services are where the Services of ClusterEndpoints are reached, by the name of the ClusterEndpoint.
+// serviceEndpoints maps ClusterEndpoint names to their resolved Services.
 type services map[string]reached
 
-// services reads those that a Cluster's ClusterEndpoints refer to from the API server itself.
+// resolveServices resolves the Service references of a Cluster's ClusterEndpoints, bypassing the
+// cache.
 func (r *Reconciler) services(ctx context.Context, cluster types.NamespacedName, all []clusterv1.ClusterEndpoint, has rules.HostPort) (services, error) {
 	out := services{}
 	for i := range all {
@@ -52,9 +54,9 @@ func (r *Reconciler) services(ctx context.Context, cluster types.NamespacedName,
 		s, at := &corev1.Service{}, reached{}
 		switch err := r.Reader.Get(ctx, types.NamespacedName{Namespace: e.Namespace, Name: ref.Name}, s); {
 		case apierrors.IsForbidden(err):
-			at.lacks = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s may not read Service %s: apply %s", r.Who.Name, ref.Name, r.Who.Rights)}
+			at.lacks = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: apply %s", r.Who.Name, ref.Name, r.Who.Rights)}
 		case apierrors.IsNotFound(err):
-			at.lacks = &rules.Problem{Reason: clusterv1.ReasonServiceNotFound, Message: fmt.Sprintf("there is no Service %s in this namespace: create it, or name another one in spec.serviceRef", ref.Name)}
+			at.lacks = &rules.Problem{Reason: clusterv1.ReasonServiceNotFound, Message: fmt.Sprintf("Service %s not found in this namespace: create it, or correct spec.serviceRef", ref.Name)}
 		case err != nil:
 			return nil, fmt.Errorf("reading Service %s/%s of ClusterEndpoint %s: %w", e.Namespace, ref.Name, e.Name, err)
 		default:
@@ -66,7 +68,8 @@ func (r *Reconciler) services(ctx context.Context, cluster types.NamespacedName,
 	return out, nil
 }
 
-// since says of each since when it is so, and remembers that.
+// recordResolved stores the results for the next reconcile. Entries whose problem is unchanged keep
+// their previous timestamp.
 func (r *Reconciler) since(cluster types.NamespacedName, all services) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,7 +86,8 @@ func (r *Reconciler) since(cluster types.NamespacedName, all services) {
 	}
 }
 
-// read is what the rules ask of a ClusterEndpoint, with what its Service says.
+// endpointInput converts e for the endpoint rules, using the address of its Service if it refers to
+// one.
 func (s services) read(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
 	out := read(e)
 	if at, ok := s[e.Name]; ok {
@@ -92,7 +96,8 @@ func (s services) read(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
 	return out
 }
 
-// again is when the first of them is looked at again, or d, if that is sooner; 0: never.
+// requeueAfter returns the shorter of d and the delay until the next Service poll. Zero means no
+// requeue.
 func (s services) again(d time.Duration) time.Duration {
 	for _, at := range s {
 		next := followAgain
@@ -106,8 +111,9 @@ func (s services) again(d time.Duration) time.Duration {
 	return d
 }
 
-// whereIs says where a Service is reached. Of several addresses that is the one that the Cluster has, which may be in any order; else the
-// first. A load balancer's name goes before its address, for it stays when that changes, and kubeconfigs can't follow.
+// resolveService returns a Service's host and port. It prefers the Cluster's current endpoint, so
+// that reordered addresses change nothing, and otherwise takes the first host. A hostname comes
+// before its IP address, because kubeconfigs that use it survive an address change.
 func whereIs(s *corev1.Service, ref *clusterv1.ServiceReference, has rules.HostPort) reached {
 	hosts, lacks := hostsOf(s)
 	if lacks != nil && lacks.Reason != clusterv1.ReasonServicePending {
@@ -119,51 +125,52 @@ func whereIs(s *corev1.Service, ref *clusterv1.ServiceReference, has rules.HostP
 	}
 	at := slices.IndexFunc(hosts, func(h string) bool { return has.Same(rules.HostPort{Host: h, Port: port}) })
 	out := reached{HostPort: rules.HostPort{Host: hosts[max(at, 0)], Port: port}}
-	if out.note = fmt.Sprintf("%s is the load balancer of Service %s.", out.HostPort, s.Name); s.Spec.Type != corev1.ServiceTypeLoadBalancer {
-		out.note = fmt.Sprintf("%s is the cluster IP of Service %s, which nobody reaches from outside of this cluster.", out.HostPort, s.Name)
+	if out.note = fmt.Sprintf("%s is the load balancer address of Service %s.", out.HostPort, s.Name); s.Spec.Type != corev1.ServiceTypeLoadBalancer {
+		out.note = fmt.Sprintf("%s is the cluster IP of Service %s and is not reachable from outside this cluster.", out.HostPort, s.Name)
 	}
 	return out
 }
 
-// hostsOf are the names and addresses of a Service, or what it lacks.
+// hostsOf returns a Service's hostnames and IP addresses, or the reason why it has none.
 func hostsOf(s *corev1.Service) (out []string, lacks *rules.Problem) {
 	no := func(reason, format string, args ...any) *rules.Problem {
 		return &rules.Problem{Reason: reason, Message: fmt.Sprintf("Service %s ", s.Name) + fmt.Sprintf(format, args...)}
 	}
-	const whole = "make it one of type LoadBalancer, or set spec.host and spec.port in place of spec.serviceRef"
+	const whole = "use a Service of type LoadBalancer, or replace spec.serviceRef with spec.host and spec.port"
 	switch {
 	case s.DeletionTimestamp != nil:
-		return nil, no(clusterv1.ReasonServiceNotFound, "is being deleted: create it again, or name another one in spec.serviceRef")
+		return nil, no(clusterv1.ReasonServiceNotFound, "is being deleted: recreate it, or change spec.serviceRef")
 	case s.Spec.Type == corev1.ServiceTypeLoadBalancer:
 		for _, i := range s.Status.LoadBalancer.Ingress {
 			out = append(out, slices.DeleteFunc([]string{i.Hostname, i.IP}, func(h string) bool { return h == "" })...)
 		}
 		if len(out) == 0 {
-			who := "the implementation of load balancers here"
+			who := "the cluster's load balancer controller"
 			if c := s.Spec.LoadBalancerClass; c != nil {
-				who = "what implements its loadBalancerClass " + *c
+				who = "the controller for loadBalancerClass " + *c
 			}
-			lacks = no(clusterv1.ReasonServicePending, "has nothing in status.loadBalancer.ingress yet: wait for %s, or see its events", who)
+			lacks = no(clusterv1.ReasonServicePending, "has no address in status.loadBalancer.ingress yet: wait for %s, or check the Service's events", who)
 		}
 		return out, lacks
 	case s.Spec.Type == corev1.ServiceTypeNodePort:
-		return nil, no(clusterv1.ReasonServiceNotSupported, "is of type NodePort, which has an address on each node and none of its own: %s", whole)
+		return nil, no(clusterv1.ReasonServiceNotSupported, "is of type NodePort and has no single external address: %s", whole)
 	case s.Spec.Type == corev1.ServiceTypeExternalName:
-		return nil, no(clusterv1.ReasonServiceNotSupported, "is of type ExternalName, which is another name for %s: set that as spec.host, with spec.port, in place of spec.serviceRef", s.Spec.ExternalName)
+		return nil, no(clusterv1.ReasonServiceNotSupported, "is an ExternalName alias for %s: set that as spec.host, set spec.port, and remove spec.serviceRef", s.Spec.ExternalName)
 	case s.Spec.ClusterIP == corev1.ClusterIPNone:
-		return nil, no(clusterv1.ReasonServiceNotSupported, "is headless, and has no address of its own: %s", whole)
+		return nil, no(clusterv1.ReasonServiceNotSupported, "is headless and has no cluster IP: %s", whole)
 	case s.Spec.ClusterIP == "":
-		return nil, no(clusterv1.ReasonServicePending, "has no cluster IP yet: wait for the API server to give it one")
+		return nil, no(clusterv1.ReasonServicePending, "has no cluster IP yet: wait for the API server to allocate one")
 	case len(s.Spec.ClusterIPs) == 0:
 		return []string{s.Spec.ClusterIP}, nil
 	}
 	return s.Spec.ClusterIPs, nil
 }
 
-// listed is how many ports of a Service a message names.
+// maxListedPorts limits the number of Service ports in a message.
 const listed = 8
 
-// portOf is the number of the TCP port that is meant, or what is wrong with it.
+// portOf returns the number of the requested TCP port. If none is requested, the Service must have
+// exactly one.
 func portOf(s *corev1.Service, meant *intstr.IntOrString) (int32, *rules.Problem) {
 	tcp := slices.DeleteFunc(slices.Clone(s.Spec.Ports), func(p corev1.ServicePort) bool {
 		return p.Protocol != corev1.ProtocolTCP && p.Protocol != ""
@@ -180,13 +187,13 @@ func portOf(s *corev1.Service, meant *intstr.IntOrString) (int32, *rules.Problem
 	}
 	switch all := strings.Join(has, ", "); {
 	case len(tcp) == 0:
-		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port: add one, or name another one in spec.serviceRef", s.Name)}
+		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port: add one, or refer to another Service in spec.serviceRef", s.Name)}
 	case meant != nil && meant.Type == intstr.String:
-		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port named %q: name one of its own in spec.serviceRef.port, or write its number without quotes, %s", s.Name, meant.StrVal, all)}
+		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port named %q: set spec.serviceRef.port to a port name, or to a number without quotes (available: %s)", s.Name, meant.StrVal, all)}
 	case meant != nil:
-		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port %d: name one of its own in spec.serviceRef.port, %s", s.Name, meant.IntVal, all)}
+		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port %d: correct spec.serviceRef.port (available: %s)", s.Name, meant.IntVal, all)}
 	case len(tcp) > 1:
-		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has several TCP ports: name one of them in spec.serviceRef.port, %s", s.Name, all)}
+		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has several TCP ports: select one in spec.serviceRef.port (available: %s)", s.Name, all)}
 	}
 	return tcp[0].Port, nil
 }

@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// service named api, of a type, with TCP ports that are named by their number.
+// service returns a Service named api with TCP ports named p<number>.
 func service(kind corev1.ServiceType, ports ...int32) *corev1.Service {
 	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: "api"}, Spec: corev1.ServiceSpec{Type: kind}}
 	for _, p := range ports {
@@ -31,7 +31,8 @@ func service(kind corev1.ServiceType, ports ...int32) *corev1.Service {
 	return s
 }
 
-// ingress has a Service reached at names and addresses.
+// ingress sets the Service's load balancer status. Each host has the form hostname=IP, and both
+// parts are optional.
 func ingress(s *corev1.Service, hosts ...string) *corev1.Service {
 	s.Status.LoadBalancer.Ingress = nil
 	for _, h := range hosts {
@@ -60,39 +61,39 @@ func TestWhereAServiceIsReached(t *testing.T) {
 		service *corev1.Service
 		port    *intstr.IntOrString
 		has     string
-		// want is where it is, or the reason why it is nowhere, and what the message says of it.
+		// want is the expected endpoint, or the reason of the expected problem.
 		want string
 		says []string
 	}{
-		"a name":                        {ingress(service(balanced, 6443), "lb.example.com"), nil, "", "lb.example.com:6443", []string{"the load balancer of Service api"}},
-		"an address":                    {ingress(service(balanced, 6443), "=192.0.2.7"), nil, "", "192.0.2.7:6443", nil},
-		"an address of IPv6":            {ingress(service(balanced, 6443), "=fd00::7"), nil, "", "[fd00::7]:6443", nil},
-		"a name before its address":     {ingress(service(balanced, 6443), "lb.example.com=192.0.2.7"), nil, "", "lb.example.com:6443", nil},
-		"the first of several":          {ingress(service(balanced, 6443), "=192.0.2.7", "=192.0.2.8"), nil, "", "192.0.2.7:6443", nil},
-		"the one that the Cluster has":  {ingress(service(balanced, 6443), "=192.0.2.7", "lb.example.com=192.0.2.8"), nil, "192.0.2.8:6443", "192.0.2.8:6443", nil},
-		"its host, at another port":     {ingress(service(balanced, 6443), "=192.0.2.7", "=192.0.2.8"), nil, "192.0.2.8:443", "192.0.2.7:6443", nil},
-		"nothing yet":                   {service(balanced, 6443), nil, "", clusterv1.ReasonServicePending, []string{"Service api", "status.loadBalancer.ingress", "see its events"}},
-		"nothing yet, of a class":       {with(service(balanced, 6443), func(s *corev1.Service) { s.Spec.LoadBalancerClass = new("fairlead.dev/lb") }), nil, "", clusterv1.ReasonServicePending, []string{"loadBalancerClass fairlead.dev/lb"}},
-		"an ingress with nothing in it": {ingress(service(balanced, 6443), ""), nil, "", clusterv1.ReasonServicePending, nil},
-		"being deleted":                 {with(ingress(service(balanced, 6443), "=192.0.2.7"), func(s *corev1.Service) { s.DeletionTimestamp = &metav1.Time{} }), nil, "", clusterv1.ReasonServiceNotFound, []string{"being deleted"}},
-		"a cluster IP":                  {with(service(inside, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", "10.96.0.7:6443", []string{"nobody reaches from outside"}},
-		"a cluster IP, without a type":  {with(service("", 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", "10.96.0.7:6443", nil},
-		"the second of its cluster IPs": {with(service(inside, 6443), func(s *corev1.Service) {
+		"hostname only":                  {ingress(service(balanced, 6443), "lb.example.com"), nil, "", "lb.example.com:6443", []string{"the load balancer address of Service api"}},
+		"IPv4 address":                   {ingress(service(balanced, 6443), "=192.0.2.7"), nil, "", "192.0.2.7:6443", nil},
+		"IPv6 address":                   {ingress(service(balanced, 6443), "=fd00::7"), nil, "", "[fd00::7]:6443", nil},
+		"hostname is preferred":          {ingress(service(balanced, 6443), "lb.example.com=192.0.2.7"), nil, "", "lb.example.com:6443", nil},
+		"the first of several":           {ingress(service(balanced, 6443), "=192.0.2.7", "=192.0.2.8"), nil, "", "192.0.2.7:6443", nil},
+		"current endpoint is preferred":  {ingress(service(balanced, 6443), "=192.0.2.7", "lb.example.com=192.0.2.8"), nil, "192.0.2.8:6443", "192.0.2.8:6443", nil},
+		"current host with another port": {ingress(service(balanced, 6443), "=192.0.2.7", "=192.0.2.8"), nil, "192.0.2.8:443", "192.0.2.7:6443", nil},
+		"no ingress":                     {service(balanced, 6443), nil, "", clusterv1.ReasonServicePending, []string{"Service api", "status.loadBalancer.ingress", "check the Service's events"}},
+		"no ingress, with class":         {with(service(balanced, 6443), func(s *corev1.Service) { s.Spec.LoadBalancerClass = new("fairlead.dev/lb") }), nil, "", clusterv1.ReasonServicePending, []string{"loadBalancerClass fairlead.dev/lb"}},
+		"empty ingress":                  {ingress(service(balanced, 6443), ""), nil, "", clusterv1.ReasonServicePending, nil},
+		"being deleted":                  {with(ingress(service(balanced, 6443), "=192.0.2.7"), func(s *corev1.Service) { s.DeletionTimestamp = &metav1.Time{} }), nil, "", clusterv1.ReasonServiceNotFound, []string{"being deleted"}},
+		"a cluster IP":                   {with(service(inside, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", "10.96.0.7:6443", []string{"not reachable from outside"}},
+		"a cluster IP, without a type":   {with(service("", 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", "10.96.0.7:6443", nil},
+		"secondary cluster IP": {with(service(inside, 6443), func(s *corev1.Service) {
 			s.Spec.ClusterIP, s.Spec.ClusterIPs = "10.96.0.7", []string{"10.96.0.7", "fd00::7"}
 		}), nil, "[fd00::7]:6443", "[fd00::7]:6443", nil},
-		"no cluster IP yet":               {service(inside, 6443), nil, "", clusterv1.ReasonServicePending, []string{"no cluster IP"}},
-		"headless":                        {with(service(inside, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = corev1.ClusterIPNone }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"headless", "type LoadBalancer"}},
-		"of nodes":                        {with(service(corev1.ServiceTypeNodePort, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"NodePort", "type LoadBalancer", "spec.host"}},
-		"another name":                    {with(service(corev1.ServiceTypeExternalName, 6443), func(s *corev1.Service) { s.Spec.ExternalName = "else.example.com" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"set that as spec.host", "else.example.com"}},
-		"a port by name":                  {ingress(service(balanced, 6443, 443), "=192.0.2.7"), &named, "", "192.0.2.7:443", nil},
-		"a port by number":                {ingress(service(balanced, 443, 6443), "=192.0.2.7"), &numbered, "", "192.0.2.7:6443", nil},
-		"a port that isn't there":         {ingress(service(balanced, 443, 6443), "=192.0.2.7"), &none, "", clusterv1.ReasonServicePortNotFound, []string{"no TCP port 80", "p443 443, p6443 6443"}},
-		"a number in quotes":              {ingress(service(balanced, 443), "=192.0.2.7"), &quoted, "", clusterv1.ReasonServicePortNotFound, []string{`no TCP port named "443"`, "without quotes"}},
-		"several ports, and none is said": {ingress(service(balanced, 443, 6443), "=192.0.2.7"), nil, "", clusterv1.ReasonServicePortNotFound, []string{"several TCP ports", "spec.serviceRef.port", "p443 443, p6443 6443"}},
-		"a thousand ports":                {ingress(service(balanced, many...), "=192.0.2.7"), nil, "", clusterv1.ReasonServicePortNotFound, []string{"p8 8, …"}},
-		"a port said before an address":   {service(balanced, 443, 6443), nil, "", clusterv1.ReasonServicePortNotFound, nil},
-		"a lone port beside one of UDP":   {with(ingress(service(balanced, 443, 53), "=192.0.2.7"), func(s *corev1.Service) { s.Spec.Ports[1].Protocol = corev1.ProtocolUDP }), nil, "", "192.0.2.7:443", nil},
-		"one of UDP alone":                {with(ingress(service(balanced, 443), "=192.0.2.7"), func(s *corev1.Service) { s.Spec.Ports[0].Protocol = corev1.ProtocolUDP }), nil, "", clusterv1.ReasonServicePortNotFound, []string{"no TCP port"}},
+		"no cluster IP yet":              {service(inside, 6443), nil, "", clusterv1.ReasonServicePending, []string{"no cluster IP"}},
+		"headless":                       {with(service(inside, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = corev1.ClusterIPNone }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"headless", "type LoadBalancer"}},
+		"type NodePort":                  {with(service(corev1.ServiceTypeNodePort, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"NodePort", "type LoadBalancer", "spec.host"}},
+		"type ExternalName":              {with(service(corev1.ServiceTypeExternalName, 6443), func(s *corev1.Service) { s.Spec.ExternalName = "else.example.com" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"set that as spec.host", "else.example.com"}},
+		"a port by name":                 {ingress(service(balanced, 6443, 443), "=192.0.2.7"), &named, "", "192.0.2.7:443", nil},
+		"a port by number":               {ingress(service(balanced, 443, 6443), "=192.0.2.7"), &numbered, "", "192.0.2.7:6443", nil},
+		"unknown port":                   {ingress(service(balanced, 443, 6443), "=192.0.2.7"), &none, "", clusterv1.ReasonServicePortNotFound, []string{"no TCP port 80", "p443 443, p6443 6443"}},
+		"a number in quotes":             {ingress(service(balanced, 443), "=192.0.2.7"), &quoted, "", clusterv1.ReasonServicePortNotFound, []string{`no TCP port named "443"`, "without quotes"}},
+		"several ports, none selected":   {ingress(service(balanced, 443, 6443), "=192.0.2.7"), nil, "", clusterv1.ReasonServicePortNotFound, []string{"several TCP ports", "spec.serviceRef.port", "p443 443, p6443 6443"}},
+		"a thousand ports":               {ingress(service(balanced, many...), "=192.0.2.7"), nil, "", clusterv1.ReasonServicePortNotFound, []string{"p8 8, …"}},
+		"port problem is reported first": {service(balanced, 443, 6443), nil, "", clusterv1.ReasonServicePortNotFound, nil},
+		"one TCP and one UDP port":       {with(ingress(service(balanced, 443, 53), "=192.0.2.7"), func(s *corev1.Service) { s.Spec.Ports[1].Protocol = corev1.ProtocolUDP }), nil, "", "192.0.2.7:443", nil},
+		"only UDP":                       {with(ingress(service(balanced, 443), "=192.0.2.7"), func(s *corev1.Service) { s.Spec.Ports[0].Protocol = corev1.ProtocolUDP }), nil, "", clusterv1.ReasonServicePortNotFound, []string{"no TCP port"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var has rules.HostPort
@@ -107,22 +108,23 @@ func TestWhereAServiceIsReached(t *testing.T) {
 			if got.lacks != nil {
 				is, message = got.lacks.Reason, got.lacks.Message
 				if !strings.Contains(message, ": ") || len(message) > 400 || !got.Empty() {
-					t.Errorf("%q says no fix, or too much; it is at %s", message, got)
+					t.Errorf("got message %q and endpoint %s, want a short message with a fix and no endpoint", message, got)
 				}
 			}
 			if is != c.want {
-				t.Errorf("it is %s, not %s: %s", is, c.want, message)
+				t.Errorf("got %s, want %s: %s", is, c.want, message)
 			}
 			for _, says := range c.says {
 				if !strings.Contains(message, says) {
-					t.Errorf("%q doesn't say %q", message, says)
+					t.Errorf("message %q does not contain %q", message, says)
 				}
 			}
 		})
 	}
 }
 
-// said is the condition Surfaced of the ClusterEndpoint that refers to a Service, and where its status says that that is reached.
+// endpointStatus returns the Surfaced condition and the resolved address of the test
+// ClusterEndpoint.
 func said(t *testing.T, here client.Client) (metav1.Condition, string) {
 	t.Helper()
 	e := &clusterv1.ClusterEndpoint{}
@@ -131,12 +133,13 @@ func said(t *testing.T, here client.Client) (metav1.Condition, string) {
 	}
 	c := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 	if c == nil {
-		t.Fatalf("it says nothing: %+v", e.Status)
+		t.Fatalf("Surfaced condition is missing: %+v", e.Status)
 	}
 	return *c, rules.HostPort{Host: e.Status.Host, Port: e.Status.Port}.String()
 }
 
-// Each change of the Service is told, and what the Cluster has in use stays.
+// The status reflects every change to the Service, but the Cluster keeps an endpoint that is in
+// use.
 func TestAServiceIsFollowed(t *testing.T) {
 	may := true
 	s, front := service(corev1.ServiceTypeLoadBalancer, 6443), balancer(frontName, served)
@@ -151,15 +154,15 @@ func TestAServiceIsFollowed(t *testing.T) {
 		again := rest(t, r).RequeueAfter
 		c, reached := said(t, here)
 		if got := shows(t, here)[0]; got != "Cluster "+cluster || string(c.Status)+"/"+c.Reason != surfaced || reached != at {
-			t.Errorf("%s: %s, %s/%s %q, reached at %s", what, got, c.Status, c.Reason, c.Message, reached)
+			t.Errorf("%s: got %s, condition %s/%s %q, resolved address %s", what, got, c.Status, c.Reason, c.Message, reached)
 		}
 		for _, text := range says {
 			if !strings.Contains(c.Message, text) {
-				t.Errorf("%s: %q doesn't say %q", what, c.Message, text)
+				t.Errorf("%s: message %q does not contain %q", what, c.Message, text)
 			}
 		}
 		if again <= 0 || again > followAgain {
-			t.Errorf("%s: it is looked at again after %s", what, again)
+			t.Errorf("%s: unexpected RequeueAfter %s", what, again)
 		}
 	}
 	moves := func(hosts ...string) {
@@ -174,37 +177,38 @@ func TestAServiceIsFollowed(t *testing.T) {
 	}
 	step("no address", "-", "False/ServicePending", ":0", "Service api")
 	moves("=192.0.2.20")
-	step("an address", "192.0.2.20:6443", "True/Surfaced", "192.0.2.20:6443", "Service api")
+	step("address assigned", "192.0.2.20:6443", "True/Surfaced", "192.0.2.20:6443", "Service api")
 	moves("=192.0.2.21")
-	step("another one, before it is in use", "192.0.2.21:6443", "True/Surfaced", "192.0.2.21:6443")
+	step("address changed before use", "192.0.2.21:6443", "True/Surfaced", "192.0.2.21:6443")
 	if err := here.Create(t.Context(), kubeconfig()); err != nil {
 		t.Fatal(err)
 	}
 	moves("=192.0.2.22", "=192.0.2.21")
-	step("a second one, in use", "192.0.2.21:6443", "True/Surfaced", "192.0.2.21:6443")
+	step("address added while in use", "192.0.2.21:6443", "True/Surfaced", "192.0.2.21:6443")
 	moves("=192.0.2.22")
-	step("another one, in use", "192.0.2.21:6443", "False/EndpointConflict", "192.0.2.22:6443", "192.0.2.21:6443", "192.0.2.22:6443")
+	step("address changed while in use", "192.0.2.21:6443", "False/EndpointConflict", "192.0.2.22:6443", "192.0.2.21:6443", "192.0.2.22:6443")
 	may = false
-	step("no right", "192.0.2.21:6443", "False/Forbidden", ":0", "config/rbac/cluster-api", "keeps 192.0.2.21:6443")
+	step("read forbidden", "192.0.2.21:6443", "False/Forbidden", ":0", "config/rbac/cluster-api", "keeps 192.0.2.21:6443")
 	may = true
 	if err := here.Delete(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	step("deleted", "192.0.2.21:6443", "False/ServiceNotFound", ":0", "keeps 192.0.2.21:6443")
 	changed(t, here, clusterWith("", 0), key, wipe)
-	step("deleted, and the Cluster wiped", "192.0.2.21:6443", "False/ServiceNotFound", ":0", "keeps 192.0.2.21:6443")
+	step("Service deleted and Cluster endpoint cleared", "192.0.2.21:6443", "False/ServiceNotFound", ":0", "keeps 192.0.2.21:6443")
 	changed(t, here, &clusterv1.ClusterEndpoint{}, client.ObjectKey{Namespace: key.Namespace, Name: "mine"}, func(e *clusterv1.ClusterEndpoint) {
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = "192.0.2.21", 6443, nil
 	})
 	if again := rest(t, r).RequeueAfter; again != 0 {
-		t.Errorf("without a Service it is looked at again after %s", again)
+		t.Errorf("RequeueAfter = %s without a serviceRef, want 0", again)
 	}
 	if c, reached := said(t, here); c.Status != metav1.ConditionTrue || reached != ":0" {
-		t.Errorf("%+v, reached at %s", c, reached)
+		t.Errorf("got condition %+v and resolved address %s, want True and none", c, reached)
 	}
 }
 
-// Where the ClusterEndpoint that refers to a Service has the Cluster's name, the one that mirrors the Cluster meanwhile has another.
+// If a user's ClusterEndpoint has the Cluster's name and its Service is missing, the generated
+// ClusterEndpoint gets a different name.
 func TestWhatMirrorsBesideAService(t *testing.T) {
 	e := byService(nil)
 	e.Name = key.Name
@@ -218,7 +222,6 @@ func TestWhatMirrorsBesideAService(t *testing.T) {
 	wantShown(t, here, "Cluster api.example.com:6443", "ClusterEndpoint -")
 }
 
-// One that is generated refers to no Service, whatever somebody makes of it.
 func TestWhatMirrorsRefersToNoService(t *testing.T) {
 	s := ingress(service(corev1.ServiceTypeLoadBalancer, 6443), "=192.0.2.20")
 	r, here := stage(t, interceptor.Funcs{}, clusterWith("api.example.com", 6443), s)
@@ -239,7 +242,7 @@ func TestWhatMirrorsRefersToNoService(t *testing.T) {
 	wantShown(t, here, "Cluster -")
 }
 
-// What lacks something is looked at again soon, and ever more seldom; another lack begins anew.
+// Polling slows down while a problem persists, and the backoff resets when the problem changes.
 func TestWhenAServiceIsLookedAtAgain(t *testing.T) {
 	s := service(corev1.ServiceTypeLoadBalancer, 6443)
 	r, here := stage(t, interceptor.Funcs{}, clusterWith("", 0), byService(nil))
@@ -250,30 +253,29 @@ func TestWhenAServiceIsLookedAtAgain(t *testing.T) {
 			r.reached[key]["mine"] = at
 		}
 		if again := rest(t, r).RequeueAfter; again < least || again > most {
-			t.Errorf("%s: it is looked at again after %s", what, again)
+			t.Errorf("%s: unexpected RequeueAfter %s", what, again)
 		}
 	}
-	step("at first", 0, soonest, soonest)
-	step("for a minute", time.Minute, 15*time.Second, 16*time.Second)
-	step("for an hour", time.Hour, latest, latest)
+	step("new problem", 0, soonest, soonest)
+	step("after a minute", time.Minute, 15*time.Second, 16*time.Second)
+	step("after an hour", time.Hour, latest, latest)
 	if err := here.Create(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
-	step("it lacks another thing", 0, soonest, soonest)
+	step("different problem", 0, soonest, soonest)
 	if err := here.Status().Update(t.Context(), ingress(s, "=192.0.2.20")); err != nil {
 		t.Fatal(err)
 	}
-	step("it lacks nothing", 0, followAgain, followAgain)
+	step("resolved", 0, followAgain, followAgain)
 	if err := here.Delete(t.Context(), clusterWith("", 0)); err != nil {
 		t.Fatal(err)
 	}
-	step("there is no Cluster", 0, 0, 0)
+	step("Cluster deleted", 0, 0, 0)
 	if len(r.reached) > 0 {
-		t.Errorf("it remembers %+v", r.reached)
+		t.Errorf("state remains after the Cluster was deleted: %+v", r.reached)
 	}
 }
 
-// An event of a Service wakes the Clusters whose ClusterEndpoints refer to it, and no others.
 func TestServicesWake(t *testing.T) {
 	elsewhere := byService(nil)
 	elsewhere.Namespace = "other"
@@ -287,9 +289,9 @@ func TestServicesWake(t *testing.T) {
 	annotated := s.DeepCopy()
 	annotated.Annotations = map[string]string{"a": "b"}
 	if Reached.Update(event.UpdateEvent{ObjectOld: s, ObjectNew: annotated}) {
-		t.Error("an annotation wakes")
+		t.Error("an annotation change triggered a reconcile")
 	}
 	if !Reached.Update(event.UpdateEvent{ObjectOld: s, ObjectNew: ingress(s.DeepCopy(), "=192.0.2.20")}) {
-		t.Error("an address doesn't wake")
+		t.Error("an address change did not trigger a reconcile")
 	}
 }

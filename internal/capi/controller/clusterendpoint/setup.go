@@ -30,7 +30,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return nil
 		}, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, r.OfLoadBalancer, Publication),
-		// Those that are cached for others: of a hub the ones that were made for LoadBalancers, elsewhere all. The rest is asked for by name.
+		// The agent caches all Services, but the manager only caches those that it created for
+		// LoadBalancers. The others are polled.
 		m.Kind(&corev1.Service{}, r.OfService, Reached),
 	}
 	watchClusters := func(cluster client.Object) error { return c.Watch(m.Kind(cluster, nil, setup.ContentChanged)) }

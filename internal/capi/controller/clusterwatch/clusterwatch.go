@@ -20,12 +20,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// lookForClusters is how often a cluster that serves no Clusters is asked whether it does by now.
+// discoveryInterval is how often to check whether the Cluster API CRDs have been installed.
 const lookForClusters = 30 * time.Second
 
-// WhenServed calls f with a Cluster, of which metadata alone is read, as soon as Clusters are served here, and the kinds named,
-// which may be installed at any time. Where the hub is elsewhere, so may the rights to watch them; until then untended, unless nil,
-// hears again and again what is lacking.
+// WhenServed calls f with a metadata-only Cluster object once the CRDs for Clusters and for kinds
+// are installed. In the agent, it also waits for permission to watch them. Until then it
+// periodically calls reportUnavailable, if not nil, with the cause.
 func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object) error, untended func(ctx context.Context, reason, message string) error, kinds ...schema.GroupVersionKind) error {
 	served := func(ctx context.Context) (schema.GroupVersionKind, error) {
 		for _, k := range kinds {
@@ -49,12 +49,12 @@ func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object
 		for {
 			kind, err := served(ctx)
 			was := unread
-			unread = err != nil && !apierrors.IsNotFound(err) // else it isn't served
+			unread = err != nil && !apierrors.IsNotFound(err) // NotFound only means that a CRD is not installed.
 			switch {
 			case ctx.Err() != nil:
 				return nil
-			case unread && !was: // once, for as long as that is so
-				m.Logger.Error("whether Clusters, and what is theirs, can be watched can't be read: where it is forbidden, apply "+who.Rights, "kinds", kinds, "err", err)
+			case unread && !was: // Log only the first of consecutive failures.
+				m.Logger.Error("failed to check access to Cluster API resources; if access is forbidden, apply "+who.Rights, "kinds", kinds, "err", err)
 			case err == nil && !kind.Empty():
 				if err := f(setup.Metadata(kind)); err != nil {
 					return fmt.Errorf("watching Clusters: %w", err)
@@ -63,7 +63,7 @@ func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object
 			}
 			if reason, message := lacks(who, err); untended != nil && reason != "" {
 				if err := untended(ctx, reason, message); err != nil && ctx.Err() == nil {
-					m.Logger.Error("that no endpoints are published can't be said", "why", message, "err", err)
+					m.Logger.Error("failed to report in LoadBalancer status that endpoints cannot be published", "reason", message, "err", err)
 				}
 			}
 			select {
@@ -75,24 +75,24 @@ func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object
 	}))
 }
 
-// lacks says what is lacking where Clusters, or what is theirs, aren't watched, for the reason that an error gives, nil where one of the
-// kinds isn't served; "": that isn't known.
+// unavailableReason returns the condition reason and message for a failed discovery. A nil err
+// means that a CRD is missing. The results are empty for unexpected errors.
 func lacks(who contract.Who, err error) (reason, message string) {
 	switch {
 	case err == nil, apierrors.IsNotFound(err):
-		return clusterv1.ReasonNotInstalled, "No Clusters are served here, or no ClusterEndpoints, so no endpoint is published: install Cluster API, and apply config/crd."
+		return clusterv1.ReasonNotInstalled, "Cannot publish the endpoint because the Cluster or ClusterEndpoint CRD is missing: install Cluster API and apply config/crd."
 	case apierrors.IsForbidden(err):
-		return clusterv1.ReasonForbidden, fmt.Sprintf("%s may not watch Clusters and their ClusterEndpoints, so no endpoint is published: apply %s/endpoints.yaml.", strings.ToUpper(who.Name[:1])+who.Name[1:], who.Rights)
+		return clusterv1.ReasonForbidden, fmt.Sprintf("%s lacks permission to watch Clusters and ClusterEndpoints, so it cannot publish the endpoint: apply %s/endpoints.yaml.", strings.ToUpper(who.Name[:1])+who.Name[1:], who.Rights)
 	}
 	return "", ""
 }
 
-// OwnedBy names the objects of a kind that a Cluster owns.
+// OwnedBy returns a function that maps a Cluster to the objects it owns. list selects their kind.
 func OwnedBy(m *setup.Manager, list func() client.ObjectList) func(context.Context, client.Object) []reconcile.Request {
 	return func(ctx context.Context, cluster client.Object) []reconcile.Request {
 		all := list()
 		if err := m.Client.List(ctx, all, client.InNamespace(cluster.GetNamespace())); err != nil {
-			m.Logger.Error("what a Cluster owns can't be listed", "cluster", cluster.GetNamespace()+"/"+cluster.GetName(), "err", err)
+			m.Logger.Error("failed to list objects owned by Cluster", "cluster", cluster.GetNamespace()+"/"+cluster.GetName(), "err", err)
 			return nil
 		}
 		var out []reconcile.Request
@@ -104,7 +104,7 @@ func OwnedBy(m *setup.Manager, list func() client.ObjectList) func(context.Conte
 			}
 			return nil
 		}); err != nil {
-			m.Logger.Error("what a Cluster owns can't be looked through", "cluster", cluster.GetNamespace()+"/"+cluster.GetName(), "err", err)
+			m.Logger.Error("failed to iterate over objects owned by Cluster", "cluster", cluster.GetNamespace()+"/"+cluster.GetName(), "err", err)
 		}
 		return out
 	}

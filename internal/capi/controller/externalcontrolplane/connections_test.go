@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// open counts a server's connections.
+// connTracker counts a server's connections.
 type open struct {
 	mu      sync.Mutex
 	now     map[net.Conn]bool
@@ -42,7 +42,8 @@ func (o *open) set(c net.Conn, s http.ConnState) {
 	}
 }
 
-// none waits until none is left; for less than one may be idle, so that it is the probe that closes them.
+// waitClosed waits until all connections are closed. It times out before idleTimeout, to show that
+// the probe closed them.
 func (o *open) none(t *testing.T, least int) {
 	t.Helper()
 	end := time.After(idle / 2)
@@ -56,12 +57,11 @@ func (o *open) none(t *testing.T, least int) {
 		select {
 		case <-o.changed:
 		case <-end:
-			t.Fatalf("%d of %d connections are left, of %d at least that there were to be", now, ever, least)
+			t.Fatalf("%d of %d connections are still open, want 0 of at least %d", now, ever, least)
 		}
 	}
 }
 
-// With whatever credentials, and however it ends, a probe leaves no connection to a control plane.
 func TestAProbeLeavesNoConnection(t *testing.T) {
 	says := map[string]string{"/version": `{"gitVersion": "v1.37.0"}`, "/api/v1/namespaces/kube-system": `{"metadata": {"uid": "its-uid"}}`}
 	for name, c := range map[string]struct {
@@ -69,18 +69,18 @@ func TestAProbeLeavesNoConnection(t *testing.T) {
 		code  int
 		found bool
 	}{
-		"a token":                    {rest.Config{BearerToken: "token"}, http.StatusOK, true},
-		"a password":                 {rest.Config{Username: "a", Password: "b"}, http.StatusOK, true},
-		"a user agent":               {rest.Config{UserAgent: "a"}, http.StatusOK, true},
-		"no credentials":             {rest.Config{}, http.StatusOK, true},
-		"a token that isn't known":   {rest.Config{BearerToken: "token"}, http.StatusUnauthorized, false},
-		"a server that isn't itself": {rest.Config{BearerToken: "token"}, http.StatusServiceUnavailable, false},
+		"a token":            {rest.Config{BearerToken: "token"}, http.StatusOK, true},
+		"a password":         {rest.Config{Username: "a", Password: "b"}, http.StatusOK, true},
+		"a user agent":       {rest.Config{UserAgent: "a"}, http.StatusOK, true},
+		"no credentials":     {rest.Config{}, http.StatusOK, true},
+		"invalid token":      {rest.Config{BearerToken: "token"}, http.StatusUnauthorized, false},
+		"server unavailable": {rest.Config{BearerToken: "token"}, http.StatusServiceUnavailable, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			connections := newOpen()
 			s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.WriteHeader(c.code)
-				_, _ = io.WriteString(w, says[r.URL.Path]) // who doesn't get it finds nothing
+				_, _ = io.WriteString(w, says[r.URL.Path]) // A failed write shows up in the probe result.
 			}))
 			s.Config.ConnState = connections.set
 			s.StartTLS()
@@ -89,7 +89,7 @@ func TestAProbeLeavesNoConnection(t *testing.T) {
 			at.Host, at.CAData = s.URL, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})
 			for probe := range 3 {
 				if got := ask(t.Context(), &at); got.available() != c.found {
-					t.Fatalf("found %+v", got)
+					t.Fatalf("unexpected result %+v", got)
 				}
 				connections.none(t, probe+1)
 			}
@@ -97,7 +97,7 @@ func TestAProbeLeavesNoConnection(t *testing.T) {
 	}
 }
 
-// Neither is one left to a server that says nothing, whose handshake the probe gave up.
+// A probe that is canceled during the TLS handshake must close its connection.
 func TestAProbeThatIsGivenUpLeavesNoConnection(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -116,13 +116,13 @@ func TestAProbeThatIsGivenUpLeavesNoConnection(t *testing.T) {
 			}
 			connections.set(c, http.StateNew)
 			go func() {
-				_, _ = io.Copy(io.Discard, c) // until the other side closes it, with whatever error
+				_, _ = io.Copy(io.Discard, c) // Block until the client closes the connection.
 				_ = c.Close()
 				connections.set(c, http.StateClosed)
 			}()
 		}()
 		if got := ask(ctx, &rest.Config{Host: "https://" + frozen.Addr().String(), BearerToken: "token"}); got.available() {
-			t.Fatalf("found %+v", got)
+			t.Fatalf("unexpected result %+v", got)
 		}
 		connections.none(t, probe+1)
 	}

@@ -1,15 +1,12 @@
-// Package externalcontrolplane sees whether control planes that somebody else runs can be reached, and says so as Cluster API's
-// contract for control planes asks:
+// Package externalcontrolplane probes externally managed control planes and reports their
+// availability according to the Cluster API control plane contract.
 //
-//	ExternalControlPlane ─┐                 ┌─▶ Held, remembered ─┐
-//	its Cluster ──────────┼─▶ rounds ─▶ probe: Secret, /version,  ├─▶ judge ─▶ status, in one write, if it differs
-//	                      │            namespace kube-system      │
-//	                      └───────────────────────────────────────┘
+// A probe reads the Cluster's kubeconfig Secret, then requests /version and the kube-system
+// namespace. Each control plane is probed periodically in its own goroutine, so a slow one blocks
+// neither the others nor a reconcile worker. Probes have time and size limits, do not follow
+// redirects, and close their connections. If an available control plane has a transient failure, a
+// second probe must confirm it. A transient error reading the Secret leaves the status unchanged.
 //
-// Each control plane has a round of its own, which asks again after a while, with jitter: one that is slow or frozen holds up no
-// other, and no worker. A probe is bounded in time and in what it reads, and leaves no connection; it follows no redirect, and
-// takes no kubeconfig that names a file or a program of this machine or a proxy, or trusts whoever answers. One that fails where
-// the last one didn't is repeated at once before it is believed. What the hub doesn't answer says nothing of a control plane.
-//
-// Nothing is remembered that a restart would miss: which cluster was reached first is in status, and may be said in spec.
+// The UID of the first cluster reached is stored in the status, so that it survives a restart.
+// spec.clusterUID overrides it.
 package externalcontrolplane

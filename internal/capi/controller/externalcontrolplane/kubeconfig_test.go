@@ -8,7 +8,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// hidden stands in each place of a kubeconfig whose content nobody is to read elsewhere.
+// sensitive marks kubeconfig values that must not appear in error messages.
 const hidden = "sEcReT"
 
 func kubeconfig(t *testing.T, change func(*clientcmdapi.Config, *clientcmdapi.Cluster, *clientcmdapi.AuthInfo)) []byte {
@@ -26,7 +26,6 @@ func kubeconfig(t *testing.T, change func(*clientcmdapi.Config, *clientcmdapi.Cl
 	return b
 }
 
-// Nothing of the manager's machine is used, and what is wrong is told without what is in it.
 func TestWhatOfAKubeconfigIsUsed(t *testing.T) {
 	with := func(change func(*clientcmdapi.Cluster, *clientcmdapi.AuthInfo)) []byte {
 		return kubeconfig(t, func(_ *clientcmdapi.Config, c *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) { change(c, u) })
@@ -36,29 +35,29 @@ func TestWhatOfAKubeconfigIsUsed(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		kubeconfig []byte
-		says       string // "": it is taken
+		says       string // A substring of the expected error, or empty if the kubeconfig is valid.
 	}{
 		"a token": {kubeconfig(t, nil), ""},
 		"basic": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
 			u.Token, u.Username, u.Password = "", "a", hidden
 		}), ""},
-		"unused programs": {whole(func(x *clientcmdapi.Config) { x.AuthInfos["other"] = &clientcmdapi.AuthInfo{TokenFile: hidden} }), ""},
-		"nothing":         {nil, "current-context"},
-		"garbage":         {[]byte("\x00" + hidden), "doesn't parse"},
-		"a scalar":        {[]byte("users: " + hidden), "doesn't parse"},
-		"no context":      {whole(func(x *clientcmdapi.Config) { x.CurrentContext = "" }), "current-context"},
-		"another context": {whole(func(x *clientcmdapi.Config) { x.CurrentContext = hidden }), "current-context"},
-		"no cluster":      {whole(func(x *clientcmdapi.Config) { delete(x.Clusters, "c") }), "clusters"},
-		"no user":         {whole(func(x *clientcmdapi.Config) { delete(x.AuthInfos, "u") }), "users"},
-		"no server":       {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "" }), "cluster.server"},
-		"in clear":        {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "http://api.example.com" }), "cluster.server"},
-		"no host":         {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "https://" }), "cluster.server"},
-		"no URL":          {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "https://a b" + hidden }), "cluster.server"},
-		"longer than a status": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) {
+		"unused user with token file": {whole(func(x *clientcmdapi.Config) { x.AuthInfos["other"] = &clientcmdapi.AuthInfo{TokenFile: hidden} }), ""},
+		"nothing":                     {nil, "current-context"},
+		"garbage":                     {[]byte("\x00" + hidden), "cannot parse"},
+		"a scalar":                    {[]byte("users: " + hidden), "cannot parse"},
+		"no context":                  {whole(func(x *clientcmdapi.Config) { x.CurrentContext = "" }), "current-context"},
+		"unknown context":             {whole(func(x *clientcmdapi.Config) { x.CurrentContext = hidden }), "current-context"},
+		"no cluster":                  {whole(func(x *clientcmdapi.Config) { delete(x.Clusters, "c") }), "clusters"},
+		"no user":                     {whole(func(x *clientcmdapi.Config) { delete(x.AuthInfos, "u") }), "users"},
+		"no server":                   {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "" }), "cluster.server"},
+		"plain HTTP":                  {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "http://api.example.com" }), "cluster.server"},
+		"no host":                     {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "https://" }), "cluster.server"},
+		"invalid URL":                 {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "https://a b" + hidden }), "cluster.server"},
+		"URL too long": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) {
 			c.Server = "https://" + strings.Repeat("a", mostServer)
 		}), "cluster.server"},
-		"a user in it":   {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "https://u:" + hidden + "@a" }), "cluster.server"},
-		"authority file": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.CertificateAuthority = "/" + hidden }), "certificate-authority-data"},
+		"credentials in URL": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.Server = "https://u:" + hidden + "@a" }), "cluster.server"},
+		"CA file":            {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.CertificateAuthority = "/" + hidden }), "certificate-authority-data"},
 		"certificate file": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
 			u.Token, u.ClientCertificate, u.ClientKeyData = "", "/"+hidden, []byte(hidden)
 		}), "client-certificate-data"},
@@ -66,24 +65,24 @@ func TestWhatOfAKubeconfigIsUsed(t *testing.T) {
 			u.Token, u.ClientCertificateData, u.ClientKey = "", []byte(hidden), "/"+hidden
 		}), "client-key-data"},
 		"token file": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) { u.Token, u.TokenFile = "", "/"+hidden }), "token"},
-		"a program": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
+		"exec plugin": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
 			u.Exec = &clientcmdapi.ExecConfig{Command: hidden, APIVersion: "client.authentication.k8s.io/v1", InteractiveMode: clientcmdapi.NeverExecInteractiveMode}
 		}), "user.exec"},
-		"a plugin": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
+		"auth provider": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
 			u.AuthProvider = &clientcmdapi.AuthProviderConfig{Name: hidden}
 		}), "user.auth-provider"},
-		"a proxy":         {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.ProxyURL = "http://" + hidden }), "cluster.proxy-url"},
-		"a SOCKS proxy":   {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.ProxyURL = "socks5://" + hidden }), "cluster.proxy-url"},
-		"whoever answers": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.InsecureSkipTLSVerify = true }), "certificate-authority-data"},
-		"whoever answers, with an authority": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) {
+		"a proxy":       {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.ProxyURL = "http://" + hidden }), "cluster.proxy-url"},
+		"a SOCKS proxy": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.ProxyURL = "socks5://" + hidden }), "cluster.proxy-url"},
+		"insecure TLS":  {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) { c.InsecureSkipTLSVerify = true }), "certificate-authority-data"},
+		"insecure TLS with CA": {with(func(c *clientcmdapi.Cluster, _ *clientcmdapi.AuthInfo) {
 			c.InsecureSkipTLSVerify, c.CertificateAuthorityData = true, []byte(hidden)
 		}), "cluster.insecure-skip-tls-verify"},
-		"unused ways": {whole(func(x *clientcmdapi.Config) {
+		"unused insecure cluster": {whole(func(x *clientcmdapi.Config) {
 			x.Clusters["other"] = &clientcmdapi.Cluster{ProxyURL: "http://" + hidden, InsecureSkipTLSVerify: true}
 		}), ""},
 		"a certificate without key": {with(func(_ *clientcmdapi.Cluster, u *clientcmdapi.AuthInfo) {
 			u.Token, u.ClientCertificateData = "", []byte(hidden)
-		}), "isn't complete"},
+		}), "is incomplete"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, err := parse(c.kubeconfig)
@@ -92,12 +91,12 @@ func TestWhatOfAKubeconfigIsUsed(t *testing.T) {
 				t.Fatal(err)
 			case c.says == "":
 				if cfg.Host != "https://api.example.com:6443/sub" {
-					t.Errorf("the host is %s", cfg.Host)
+					t.Errorf("unexpected host %s", cfg.Host)
 				}
 			case err == nil || !strings.Contains(err.Error(), c.says):
-				t.Errorf("got %v, not %s", err, c.says)
+				t.Errorf("got error %v, want it to contain %q", err, c.says)
 			case strings.Contains(err.Error(), hidden):
-				t.Errorf("%q tells what nobody is to read", err)
+				t.Errorf("error %q leaks kubeconfig content", err)
 			}
 		})
 	}

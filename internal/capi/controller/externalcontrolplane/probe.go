@@ -21,43 +21,45 @@ import (
 )
 
 const (
-	// patience is how long the hub may take for a kubeconfig, and then a control plane for all that it is asked.
+	// probeTimeout applies once to reading the kubeconfig Secret and once to all requests of a probe.
 	patience = 5 * time.Second
-	// mostRead is how much of an answer is read, in bytes. A namespace with large annotations has less.
+	// maxResponseBytes limits a response body. It is enough for a namespace with large annotations.
 	mostRead = 1 << 20
-	// mostVersion is how long a version may be that is shown.
+	// maxVersionLength limits the version that is copied to the status.
 	mostVersion = 256
-	// mostUID is how long a UID may be that is shown, and mostServer a kubeconfig's server, in bytes.
+	// maxUIDLength and maxServerLength limit the cluster UID and server URL, which appear in the
+	// status.
 	mostUID, mostServer = 128, 1024
-	// idle is how long a connection may go unused, were it left by a probe: each closes its own.
+	// idleTimeout is a safeguard only, because each probe closes its connections.
 	idle = time.Minute
 )
 
-// Found is what a probe found of a control plane.
+// ProbeResult is the outcome of probing a control plane.
 type Found struct {
-	// Reason of the condition Available, and what to say with it, which stays the same while the cause does.
+	// Reason and Message are used for the Available condition. The same cause always gives the same
+	// message.
 	Reason, Message string
-	// Version and ClusterUID of what answered; Version is empty if it isn't one as Kubernetes has them.
+	// Version and ClusterUID identify the server. Version is empty if it is not a semantic version.
 	Version, ClusterUID string
 }
 
-// available says that an API server answered, whichever it is.
+// available reports whether an API server responded. It does not check the cluster's identity.
 func (f Found) available() bool { return f.Reason == controlplanev1.ReasonAvailable }
 
 func found(reason, format string, args ...any) Found {
 	return Found{Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// ask has an API server say which version it has, and who it is. The second proves that it knows the kubeconfig's user and has its
-// store. It ends when ctx does, and when it takes too long.
+// probeAPIServer gets an API server's version and the UID of its kube-system namespace. The second
+// request also shows that the credentials and the server's storage work.
 func ask(ctx context.Context, cfg *rest.Config) Found {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	server, client, connections, err := clientFor(cfg)
 	if err != nil {
-		return found(controlplanev1.ReasonKubeconfigInvalid, "its certificates or its key don't parse: mend them")
+		return found(controlplanev1.ReasonKubeconfigInvalid, "cannot parse the kubeconfig's certificates or key: replace them with valid PEM data")
 	}
-	defer connections.CloseIdleConnections() // the client's own does nothing: what adds credentials doesn't pass it on
+	defer connections.CloseIdleConnections() // The client's method has no effect, because the auth wrappers do not forward it.
 	var says struct {
 		GitVersion string `json:"gitVersion"`
 	}
@@ -78,8 +80,9 @@ func ask(ctx context.Context, cfg *rest.Config) Found {
 	return out
 }
 
-// clientFor is a client which follows no redirect, with connections of its own. The transport closes them, and gives up those that
-// are still being made. Proxies are the manager's own alone, by its environment.
+// clientFor returns a client that does not follow redirects. It also returns its dedicated
+// transport, so that the caller can close connections and abort pending dials. HTTP proxies are
+// only taken from this process's environment.
 func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error) {
 	server, err := url.Parse(cfg.Host)
 	if err != nil {
@@ -101,7 +104,7 @@ func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error
 	return server, client, connections, nil
 }
 
-// get reads one answer. nil: it is in out.
+// get decodes a JSON response into out. It returns nil on success.
 func get(ctx context.Context, client *http.Client, from *url.URL, out any) *Found {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from.String(), nil)
 	if err != nil {
@@ -123,11 +126,11 @@ func get(ctx context.Context, client *http.Client, from *url.URL, out any) *Foun
 	case err != nil:
 		f = found(controlplanev1.ReasonUnreachable, "%s %s.", from.Host, why(err))
 	case response.StatusCode == http.StatusUnauthorized:
-		f = found(controlplanev1.ReasonUnauthorized, "%s doesn't know the kubeconfig's user: renew its credentials.", from.Host)
+		f = found(controlplanev1.ReasonUnauthorized, "API server %s rejected the kubeconfig's user: renew its credentials.", from.Host)
 	case response.StatusCode == http.StatusForbidden:
-		f = found(controlplanev1.ReasonUnauthorized, "%s doesn't let the kubeconfig's user get %s: give it the right.", from.Host, from.Path)
+		f = found(controlplanev1.ReasonUnauthorized, "API server %s does not allow the kubeconfig's user to get %s: grant the RBAC permission.", from.Host, from.Path)
 	case response.StatusCode != http.StatusOK:
-		f = found(controlplanev1.ReasonNotReady, "%s answers %d to %s: see whether it is well, and an API server.", from.Host, response.StatusCode, from.Path)
+		f = found(controlplanev1.ReasonNotReady, "%s returned HTTP %d for %s: check that it is a healthy Kubernetes API server.", from.Host, response.StatusCode, from.Path)
 	case json.Unmarshal(body, out) != nil:
 		f = nonsense(from)
 	default:
@@ -137,10 +140,11 @@ func get(ctx context.Context, client *http.Client, from *url.URL, out any) *Foun
 }
 
 func nonsense(from *url.URL) Found {
-	return found(controlplanev1.ReasonNotReady, "%s doesn't answer as an API server does: mend cluster.server of the kubeconfig.", from.Host)
+	return found(controlplanev1.ReasonNotReady, "%s did not return a valid Kubernetes API response: check cluster.server in the kubeconfig.", from.Host)
 }
 
-// why says how a connection fails, in words that stay the same while it does: without ports of ours, and times.
+// describeError describes a connection error. It omits source ports and timestamps, so that
+// repeated failures do not cause status updates.
 func why(err error) string {
 	var (
 		lookup    *net.DNSError
@@ -153,27 +157,27 @@ func why(err error) string {
 	)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("doesn't answer within %s", patience)
+		return fmt.Sprintf("did not respond within %s", patience)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "refuses connections"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
-		return "can't be reached: there is no route to it"
+		return "is unreachable: no route to host"
 	case errors.As(err, &lookup) && lookup.IsNotFound:
-		return "can't be reached: its name isn't known"
+		return "is unreachable: DNS name not found"
 	case errors.As(err, &lookup):
-		return "can't be reached: its name can't be looked up"
+		return "is unreachable: DNS lookup failed"
 	case errors.As(err, &authority):
-		return "isn't trusted: its certificate isn't signed by the kubeconfig's authority"
+		return "is not trusted: its certificate is not signed by the kubeconfig's CA"
 	case errors.As(err, &hostname):
-		return "isn't trusted: its certificate is for other names"
+		return "is not trusted: its certificate does not match the hostname"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return "isn't trusted: its certificate has expired, or isn't valid yet"
+		return "is not trusted: its certificate has expired or is not yet valid"
 	case errors.As(err, &untrusted):
-		return "isn't trusted: its certificate isn't good for a server"
+		return "is not trusted: its certificate is not a valid server certificate"
 	case errors.As(err, &record), errors.Is(err, http.ErrSchemeMismatch):
-		return "doesn't speak TLS"
+		return "does not use TLS"
 	case errors.As(err, &op) && op.Op == "remote error":
-		return "breaks off the handshake: see whether it takes the kubeconfig's client certificate"
+		return "aborted the TLS handshake: check that it accepts the kubeconfig's client certificate"
 	}
-	return "breaks off connections"
+	return "closed the connection unexpectedly"
 }

@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// server answers /sub/version and the namespace as a test has it, and says how it is reached.
+// server starts a fake API server under the path /sub and returns its client configuration.
 func server(t testing.TB, version, namespace http.HandlerFunc) *rest.Config {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -71,48 +71,48 @@ func TestWhatAProbeFinds(t *testing.T) {
 		reason string
 		says   string
 	}{
-		"well":              {server(t, version, namespace), controlplanev1.ReasonAvailable, ""},
-		"another version":   {server(t, answer(`{"gitVersion": "main"}`), namespace), controlplanev1.ReasonAvailable, ""},
-		"unknown user":      {anonymous, controlplanev1.ReasonUnauthorized, "renew its credentials"},
-		"no right":          {server(t, version, code(http.StatusForbidden)), controlplanev1.ReasonUnauthorized, "get /sub/api/v1/namespaces/kube-system"},
-		"its store is away": {server(t, version, code(http.StatusInternalServerError)), controlplanev1.ReasonNotReady, "answers 500"},
-		"not ready":         {server(t, code(http.StatusServiceUnavailable), namespace), controlplanev1.ReasonNotReady, "answers 503 to /sub/version"},
-		"nothing of ours":   {server(t, code(http.StatusNotFound), namespace), controlplanev1.ReasonNotReady, "answers 404"},
+		"healthy":            {server(t, version, namespace), controlplanev1.ReasonAvailable, ""},
+		"invalid version":    {server(t, answer(`{"gitVersion": "main"}`), namespace), controlplanev1.ReasonAvailable, ""},
+		"unknown user":       {anonymous, controlplanev1.ReasonUnauthorized, "renew its credentials"},
+		"missing permission": {server(t, version, code(http.StatusForbidden)), controlplanev1.ReasonUnauthorized, "get /sub/api/v1/namespaces/kube-system"},
+		"storage failure":    {server(t, version, code(http.StatusInternalServerError)), controlplanev1.ReasonNotReady, "HTTP 500"},
+		"not ready":          {server(t, code(http.StatusServiceUnavailable), namespace), controlplanev1.ReasonNotReady, "HTTP 503 for /sub/version"},
+		"not found":          {server(t, code(http.StatusNotFound), namespace), controlplanev1.ReasonNotReady, "HTTP 404"},
 		"a redirect": {server(t, func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, elsewhere.Host+"/version", http.StatusFound)
-		}, namespace), controlplanev1.ReasonNotReady, "answers 302"},
-		"a page":                      {server(t, answer("<html>"), namespace), controlplanev1.ReasonNotReady, "as an API server does"},
-		"a word":                      {server(t, version, answer(`"x"`)), controlplanev1.ReasonNotReady, "as an API server does"},
-		"a nameless one":              {server(t, version, answer(`{}`)), controlplanev1.ReasonNotReady, "as an API server does"},
-		"a name that no status holds": {server(t, version, answer(`{"metadata": {"uid": "`+strings.Repeat("x", mostUID+1)+`"}}`)), controlplanev1.ReasonNotReady, "as an API server does"},
-		"without an end":              {server(t, answer(`{"gitVersion": "`+strings.Repeat("x", 2*mostRead)+`"}`), namespace), controlplanev1.ReasonNotReady, "as an API server does"},
-		"nobody listens":              {refused(), controlplanev1.ReasonUnreachable, "refuses connections"},
-		"another authority":           {untrusted, controlplanev1.ReasonUnreachable, "kubeconfig's authority"},
-		"another name":                {misnamed, controlplanev1.ReasonUnreachable, "other names"},
-		"no authority":                {unusable, controlplanev1.ReasonKubeconfigInvalid, "don't parse"},
-		"in clear":                    {&rest.Config{Host: strings.Replace(clear.URL, "http:", "https:", 1)}, controlplanev1.ReasonUnreachable, "doesn't speak TLS"},
-		"it breaks off":               {server(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, namespace), controlplanev1.ReasonUnreachable, "breaks off"},
-		"it breaks off late": {server(t, version, func(w http.ResponseWriter, _ *http.Request) {
+		}, namespace), controlplanev1.ReasonNotReady, "HTTP 302"},
+		"HTML response":      {server(t, answer("<html>"), namespace), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"JSON string":        {server(t, version, answer(`"x"`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"missing UID":        {server(t, version, answer(`{}`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"UID too long":       {server(t, version, answer(`{"metadata": {"uid": "`+strings.Repeat("x", mostUID+1)+`"}}`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"oversized response": {server(t, answer(`{"gitVersion": "`+strings.Repeat("x", 2*mostRead)+`"}`), namespace), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"connection refused": {refused(), controlplanev1.ReasonUnreachable, "refuses connections"},
+		"unknown CA":         {untrusted, controlplanev1.ReasonUnreachable, "kubeconfig's CA"},
+		"hostname mismatch":  {misnamed, controlplanev1.ReasonUnreachable, "does not match the hostname"},
+		"invalid CA":         {unusable, controlplanev1.ReasonKubeconfigInvalid, "cannot parse"},
+		"plain HTTP":         {&rest.Config{Host: strings.Replace(clear.URL, "http:", "https:", 1)}, controlplanev1.ReasonUnreachable, "does not use TLS"},
+		"aborted response":   {server(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, namespace), controlplanev1.ReasonUnreachable, "closed the connection"},
+		"truncated body": {server(t, version, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "9")
 			fmt.Fprint(w, "{")
-		}), controlplanev1.ReasonUnreachable, "breaks off"},
+		}), controlplanev1.ReasonUnreachable, "closed the connection"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ask(t.Context(), c.at)
 			if got.Reason != c.reason || !strings.Contains(got.Message, c.says) || (got.Message == "") != got.available() {
-				t.Errorf("found %+v", got)
+				t.Errorf("unexpected result %+v", got)
 			}
-			if got.available() && got.ClusterUID != "its-uid" || (got.Version == "v1.37.0") != (name == "well") {
-				t.Errorf("found %+v", got)
+			if got.available() && got.ClusterUID != "its-uid" || (got.Version == "v1.37.0") != (name == "healthy") {
+				t.Errorf("unexpected result %+v", got)
 			}
 			if again := ask(t.Context(), c.at); again != got {
-				t.Errorf("the same is said otherwise: %+v, %+v", got, again)
+				t.Errorf("repeated probes differ: %+v, then %+v", got, again)
 			}
 		})
 	}
 }
 
-// One that takes connections and says nothing, or says it without an end, costs no more than its time.
+// A probe times out if the server never responds or never finishes its response.
 func TestAProbeEnds(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -125,12 +125,12 @@ func TestAProbeEnds(t *testing.T) {
 			w.(http.Flusher).Flush()
 		}
 	}, code(http.StatusOK))
-	for name, at := range map[string]*rest.Config{"frozen": {Host: "https://" + frozen.Addr().String()}, "without an end": trickle} {
+	for name, at := range map[string]*rest.Config{"frozen": {Host: "https://" + frozen.Addr().String()}, "oversized response": trickle} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			if got := ask(ctx, at); got.Reason != controlplanev1.ReasonUnreachable && got.Reason != controlplanev1.ReasonNotReady {
-				t.Errorf("found %+v", got)
+				t.Errorf("unexpected result %+v", got)
 			}
 		})
 	}

@@ -19,30 +19,30 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// kubeconfigKey is where a kubeconfig is in its Secret, as Cluster API has it.
+// kubeconfigKey is the Secret key under which Cluster API stores a kubeconfig.
 const kubeconfigKey = "value"
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes; Reader reads from the API server itself.
+	// Client reads from the cache. Reader reads directly from the API server.
 	Client client.Client
 	Reader client.Reader
-	// Kinds says in which version the hub serves a kind, if at all.
+	// Mapper finds the served version of a kind.
 	Kinds meta.RESTMapper
-	// Who this is; the manager, if not told.
+	// Component identifies this process in RBAC error messages. It defaults to the manager.
 	Who contract.Who
 }
 
-// Reconciler says of one ExternalControlPlane at a time what its round has found.
+// Reconciler writes probe results to the status of ExternalControlPlanes.
 type Reconciler struct {
 	Options
-	// Queue wakes the controller when a probe has ended.
+	// Queue triggers a reconcile when a probe finishes.
 	Queue  *kube.Queue
 	rounds *rounds
 }
 
-// New returns a reconciler. Start it beside its controller.
+// New returns a Reconciler. The caller must also run its Start method.
 func New(o Options) *Reconciler {
 	o.Who = cmp.Or(o.Who, contract.Manager())
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}}
@@ -50,14 +50,14 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Start ends all probes when ctx ends.
+// Start blocks until ctx is canceled and then stops all probes.
 func (r *Reconciler) Start(ctx context.Context) error {
 	<-ctx.Done()
 	r.rounds.stop()
 	return nil
 }
 
-// Reconcile says what was found of one, and has it asked again when that is due.
+// Reconcile writes the latest probe result to the status and starts the next probe if it is due.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &controlplanev1.ExternalControlPlane{}
 	if err := r.Client.Get(ctx, req.NamespacedName, o); err != nil {
@@ -69,7 +69,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	if contract.Leaving(o) || cluster != nil && contract.Leaving(cluster) {
-		r.rounds.forget(req.NamespacedName) // there is nothing outside that must be undone
+		r.rounds.forget(req.NamespacedName) // There are no external resources to clean up.
 		return reconcile.Result{}, nil
 	}
 	next := o.DeepCopy()
@@ -82,7 +82,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	next.Status.ExternalManagedControlPlane = true
 	if cluster == nil {
 		r.rounds.forget(req.NamespacedName)
-		judge(next, found(controlplanev1.ReasonWaitingForCluster, "No Cluster owns it: name it in spec.controlPlaneRef of one."))
+		judge(next, found(controlplanev1.ReasonWaitingForCluster, "No Cluster owns this ExternalControlPlane: reference it in a Cluster's spec.controlPlaneRef."))
 		return reconcile.Result{}, r.say(ctx, o, next)
 	}
 	is := subject{uid: o.UID, generation: o.Generation, cluster: cluster.GetUID()}
@@ -96,7 +96,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: again}, r.say(ctx, o, next)
 }
 
-// say writes the status, if the object is still as it was read, and logs what comes and goes.
+// updateStatus patches the status with optimistic locking and logs changes in availability.
 func (r *Reconciler) say(ctx context.Context, o, next *controlplanev1.ExternalControlPlane) error {
 	was, is := reason(o), reason(next)
 	wrote, err := kube.PatchStatusAsRead(ctx, r.Client, o, next)
@@ -104,7 +104,7 @@ func (r *Reconciler) say(ctx context.Context, o, next *controlplanev1.ExternalCo
 		return fmt.Errorf("ExternalControlPlane %s/%s: %w", o.Namespace, o.Name, err)
 	}
 	if wrote && was != is {
-		r.Logger.Info("an external control plane is seen otherwise", "name", o.Namespace+"/"+o.Name, "reason", is, "before", was)
+		r.Logger.Info("external control plane availability changed", "name", o.Namespace+"/"+o.Name, "reason", is, "previousReason", was)
 	}
 	return nil
 }
@@ -116,11 +116,12 @@ func reason(o *controlplanev1.ExternalControlPlane) string {
 	return ""
 }
 
-// judge says what was found in a status. The cluster that is reached first is the one that is meant, unless the spec says which.
+// applyResult records a probe result in the status. The probed cluster must match spec.clusterUID
+// or, if that is empty, the first cluster that was reached.
 func judge(o *controlplanev1.ExternalControlPlane, f Found) {
 	if meant := cmp.Or(o.Spec.ClusterUID, o.Status.ClusterUID); f.available() && meant != "" && f.ClusterUID != meant {
 		f = found(controlplanev1.ReasonOtherCluster,
-			"The kubeconfig leads to the cluster %s, not to %s: mend the kubeconfig, or set spec.clusterUID to the one that is meant.", f.ClusterUID, meant)
+			"The kubeconfig points to the cluster with UID %s instead of %s: correct the kubeconfig, or set spec.clusterUID to accept this cluster.", f.ClusterUID, meant)
 	}
 	c := metav1.Condition{Type: controlplanev1.ConditionAvailable, Status: metav1.ConditionFalse, Reason: f.Reason, Message: f.Message}
 	if f.available() {
@@ -136,7 +137,8 @@ func set(o *controlplanev1.ExternalControlPlane, c metav1.Condition) {
 	meta.SetStatusCondition(&o.Status.Conditions, c)
 }
 
-// probe reads the Secret with a Cluster's kubeconfig, and asks the control plane. nil: the hub didn't answer.
+// probe reads the Cluster's kubeconfig Secret and probes the control plane. It returns nil after a
+// transient error reading the Secret.
 func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Found {
 	s := &corev1.Secret{}
 	s.Namespace, s.Name = namespace, cluster+"-kubeconfig"
@@ -150,20 +152,20 @@ func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Foun
 	var out Found
 	switch {
 	case apierrors.IsNotFound(err):
-		out = found(controlplanev1.ReasonKubeconfigMissing, "There is no Secret %s in this namespace: put the kubeconfig into its key %s.", s.Name, kubeconfigKey)
+		out = found(controlplanev1.ReasonKubeconfigMissing, "Secret %s not found in this namespace: create it with the kubeconfig in data.%s.", s.Name, kubeconfigKey)
 	case apierrors.IsForbidden(err):
-		out = found(controlplanev1.ReasonKubeconfigForbidden, "Secret %s may not be read by %s: apply %s.", s.Name, r.Who.Name, r.Who.Rights)
+		out = found(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply %s.", s.Name, r.Who.Name, r.Who.Rights)
 	default:
-		r.Logger.Warn("the kubeconfig of an external control plane can't be read", "secret", namespace+"/"+s.Name, "err", err)
+		r.Logger.Warn("failed to read the kubeconfig Secret of an external control plane", "secret", namespace+"/"+s.Name, "err", err)
 		return nil
 	}
 	return &out
 }
 
-// use asks the control plane with what is in a Secret.
+// probeWithSecret validates a kubeconfig Secret and uses it to probe the control plane.
 func (r *Reconciler) use(ctx context.Context, s *corev1.Secret, cluster string) Found {
 	if label := s.Labels[clusterv1.ClusterNameLabel]; label != cluster {
-		return found(controlplanev1.ReasonKubeconfigInvalid, "Secret %s is no kubeconfig of this Cluster, or Cluster API won't find it: give it the label %s=%s, which is %q.", s.Name, clusterv1.ClusterNameLabel, cluster, label)
+		return found(controlplanev1.ReasonKubeconfigInvalid, "Secret %s must have the label %s=%s for Cluster API to find it, but the value is %q.", s.Name, clusterv1.ClusterNameLabel, cluster, label)
 	}
 	cfg, err := parse(s.Data[kubeconfigKey])
 	if err != nil {

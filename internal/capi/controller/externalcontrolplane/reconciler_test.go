@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// stage is a hub that serves Clusters, with a reconciler and one ExternalControlPlane of a Cluster.
+// newTestReconciler returns a Reconciler and its fake client, which knows the Cluster kind.
 func stage(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconciler, client.Client) {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -63,7 +63,6 @@ func external(change ...func(*controlplanev1.ExternalControlPlane)) *controlplan
 	return o
 }
 
-// Whose it is, and when it is left alone.
 func TestWhenItIsAsked(t *testing.T) {
 	paused := func(c *unstructured.Unstructured) { c.Object["spec"] = map[string]any{"paused": true} }
 	moving := func(c *unstructured.Unstructured) { c.SetAnnotations(map[string]string{clusterv1.MoveAnnotation: ""}) }
@@ -73,16 +72,16 @@ func TestWhenItIsAsked(t *testing.T) {
 	for name, c := range map[string]struct {
 		objects []client.Object
 		asked   bool
-		says    string // Available, Paused
+		says    string // The expected Available reason and Paused status.
 	}{
-		"it is a Cluster's":         {[]client.Object{cluster(), external()}, true, "- False"},
-		"it is nobody's":            {[]client.Object{cluster(), external(func(o *controlplanev1.ExternalControlPlane) { o.OwnerReferences = nil })}, false, "WaitingForCluster False"},
-		"its Cluster is gone":       {[]client.Object{external()}, false, "WaitingForCluster False"},
-		"another has its name":      {[]client.Object{cluster(func(c *unstructured.Unstructured) { c.SetUID("another") }), external()}, false, "WaitingForCluster False"},
-		"its Cluster is paused":     {[]client.Object{cluster(paused), external()}, false, "- True"},
-		"it is paused":              {[]client.Object{cluster(), external(annotated)}, false, "- True"},
-		"its Cluster moves":         {[]client.Object{cluster(moving), external()}, false, "- -"},
-		"its Cluster moves, paused": {[]client.Object{cluster(moving, paused), external()}, false, "- -"},
+		"owned by a Cluster":             {[]client.Object{cluster(), external()}, true, "- False"},
+		"no owner":                       {[]client.Object{cluster(), external(func(o *controlplanev1.ExternalControlPlane) { o.OwnerReferences = nil })}, false, "WaitingForCluster False"},
+		"Cluster deleted":                {[]client.Object{external()}, false, "WaitingForCluster False"},
+		"Cluster recreated":              {[]client.Object{cluster(func(c *unstructured.Unstructured) { c.SetUID("another") }), external()}, false, "WaitingForCluster False"},
+		"Cluster paused":                 {[]client.Object{cluster(paused), external()}, false, "- True"},
+		"paused by annotation":           {[]client.Object{cluster(), external(annotated)}, false, "- True"},
+		"Cluster being moved":            {[]client.Object{cluster(moving), external()}, false, "- -"},
+		"Cluster paused and being moved": {[]client.Object{cluster(moving, paused), external()}, false, "- -"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, hub := stage(t, interceptor.Funcs{}, c.objects...)
@@ -94,7 +93,7 @@ func TestWhenItIsAsked(t *testing.T) {
 			asked := r.rounds.all[key] != nil
 			r.rounds.mu.Unlock()
 			if asked != c.asked {
-				t.Errorf("asked: %t", asked)
+				t.Errorf("probed = %t, want %t", asked, c.asked)
 			}
 			o := external()
 			if err := hub.Get(t.Context(), key, o); err != nil {
@@ -108,13 +107,12 @@ func TestWhenItIsAsked(t *testing.T) {
 				words[1] = string(p.Status)
 			}
 			if got := strings.Join(words, " "); got != c.says {
-				t.Errorf("it says %s, not %s", got, c.says)
+				t.Errorf("conditions = %s, want %s", got, c.says)
 			}
 		})
 	}
 }
 
-// What is found in the Secret, before anybody is asked.
 func TestSecrets(t *testing.T) {
 	secret := func(label string, data map[string][]byte) *corev1.Secret {
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "mine-kubeconfig", Labels: map[string]string{clusterv1.ClusterNameLabel: label}}, Data: data}
@@ -127,16 +125,16 @@ func TestSecrets(t *testing.T) {
 	for name, c := range map[string]struct {
 		hub    interceptor.Funcs
 		secret *corev1.Secret
-		reason string // "": nothing is found
+		reason string // Empty if no result is expected.
 		says   string
 	}{
-		"there is none":      {interceptor.Funcs{}, secret("mine", nil), controlplanev1.ReasonKubeconfigMissing, "no Secret mine-kubeconfig"},
-		"it may not be read": {fails(apierrors.NewForbidden(schema.GroupResource{Resource: "secrets"}, "mine-kubeconfig", nil)), nil, controlplanev1.ReasonKubeconfigForbidden, "config/rbac/cluster-api"},
-		"the hub is away":    {fails(errors.New("away")), nil, "", ""},
-		"another Cluster's":  {interceptor.Funcs{}, secret("other", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `cluster.x-k8s.io/cluster-name=mine, which is "other"`},
-		"without a label":    {interceptor.Funcs{}, secret("", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `which is ""`},
-		"another key":        {interceptor.Funcs{}, secret("mine", map[string][]byte{"kubeconfig": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, "key value: "},
-		"garbage":            {interceptor.Funcs{}, secret("mine", map[string][]byte{"value": []byte("users: " + hidden)}), controlplanev1.ReasonKubeconfigInvalid, "key value: it doesn't parse"},
+		"not found":       {interceptor.Funcs{}, secret("mine", nil), controlplanev1.ReasonKubeconfigMissing, "Secret mine-kubeconfig not found"},
+		"forbidden":       {fails(apierrors.NewForbidden(schema.GroupResource{Resource: "secrets"}, "mine-kubeconfig", nil)), nil, controlplanev1.ReasonKubeconfigForbidden, "config/rbac/cluster-api"},
+		"transient error": {fails(errors.New("unreachable")), nil, "", ""},
+		"wrong label":     {interceptor.Funcs{}, secret("other", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `cluster.x-k8s.io/cluster-name=mine for Cluster API to find it, but the value is "other"`},
+		"without a label": {interceptor.Funcs{}, secret("", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `the value is ""`},
+		"wrong key":       {interceptor.Funcs{}, secret("mine", map[string][]byte{"kubeconfig": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, "key value: "},
+		"garbage":         {interceptor.Funcs{}, secret("mine", map[string][]byte{"value": []byte("users: " + hidden)}), controlplanev1.ReasonKubeconfigInvalid, "key value: cannot parse"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var objects []client.Object
@@ -146,21 +144,22 @@ func TestSecrets(t *testing.T) {
 			r, _ := stage(t, c.hub, objects...)
 			switch got := r.probe(t.Context(), "ns", "mine"); {
 			case got == nil && c.reason != "":
-				t.Error("nothing is found")
+				t.Error("got no result, want one")
 			case got != nil && (got.Reason != c.reason || !strings.Contains(got.Message, c.says) || strings.Contains(got.Message, hidden)):
-				t.Errorf("found %+v", *got)
+				t.Errorf("unexpected result %+v", *got)
 			}
 		})
 	}
 }
 
-// Which cluster is meant is the first that was reached, or what the spec says; and once initialized it stays so.
+// The expected cluster UID comes from the spec or from the first successful probe. An initialized
+// control plane stays initialized.
 func TestJudge(t *testing.T) {
 	const a, b = "uid-a", "uid-b"
 	reached := func(uid string) Found {
 		return Found{Reason: controlplanev1.ReasonAvailable, Version: "v1.37.0", ClusterUID: uid}
 	}
-	down := found(controlplanev1.ReasonUnreachable, "It is away.")
+	down := found(controlplanev1.ReasonUnreachable, "The server is unreachable.")
 	for name, c := range map[string]struct {
 		spec  string
 		found []Found
@@ -168,13 +167,13 @@ func TestJudge(t *testing.T) {
 		uid   string
 		ever  bool
 	}{
-		"never reached":              {"", []Found{down}, controlplanev1.ReasonUnreachable, "", false},
-		"reached":                    {"", []Found{reached(a)}, controlplanev1.ReasonAvailable, a, true},
-		"away, once reached":         {"", []Found{reached(a), down}, controlplanev1.ReasonUnreachable, a, true},
-		"another one":                {"", []Found{reached(a), reached(b)}, controlplanev1.ReasonOtherCluster, a, true},
-		"another one and back":       {"", []Found{reached(a), reached(b), reached(a)}, controlplanev1.ReasonAvailable, a, true},
-		"not the one that was meant": {b, []Found{reached(a)}, controlplanev1.ReasonOtherCluster, "", false},
-		"the other one is meant":     {b, []Found{reached(b)}, controlplanev1.ReasonAvailable, b, true},
+		"never reached":             {"", []Found{down}, controlplanev1.ReasonUnreachable, "", false},
+		"reached":                   {"", []Found{reached(a)}, controlplanev1.ReasonAvailable, a, true},
+		"unreachable after success": {"", []Found{reached(a), down}, controlplanev1.ReasonUnreachable, a, true},
+		"UID changed":               {"", []Found{reached(a), reached(b)}, controlplanev1.ReasonOtherCluster, a, true},
+		"UID changed back":          {"", []Found{reached(a), reached(b), reached(a)}, controlplanev1.ReasonAvailable, a, true},
+		"UID differs from spec":     {b, []Found{reached(a)}, controlplanev1.ReasonOtherCluster, "", false},
+		"UID matches spec":          {b, []Found{reached(b)}, controlplanev1.ReasonAvailable, b, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := external(func(o *controlplanev1.ExternalControlPlane) { o.Spec.ClusterUID = c.spec })
@@ -183,24 +182,23 @@ func TestJudge(t *testing.T) {
 			}
 			ever := o.Status.Initialization != nil && o.Status.Initialization.ControlPlaneInitialized
 			if reason(o) != c.says || o.Status.ClusterUID != c.uid || ever != c.ever || (o.Status.Version != "") != c.ever {
-				t.Errorf("the status is %+v", o.Status)
+				t.Errorf("unexpected status %+v", o.Status)
 			}
 			if is := meta.IsStatusConditionTrue(o.Status.Conditions, controlplanev1.ConditionAvailable); is != (c.says == controlplanev1.ReasonAvailable) {
-				t.Errorf("available: %t", is)
+				t.Errorf("Available = %t, want %t", is, !is)
 			}
 		})
 	}
-	// Somebody says that the other one is meant, once it was refused.
+	// Setting spec.clusterUID accepts a cluster that was rejected before.
 	o := external()
 	judge(o, reached(a))
 	judge(o, reached(b))
 	o.Spec.ClusterUID = b
 	if judge(o, reached(b)); reason(o) != controlplanev1.ReasonAvailable || o.Status.ClusterUID != b {
-		t.Errorf("the status is %+v", o.Status)
+		t.Errorf("unexpected status %+v", o.Status)
 	}
 }
 
-// At rest nothing is written, however often it is looked at.
 func TestNothingIsWrittenAtRest(t *testing.T) {
 	writes := 0
 	r, _ := stage(t, interceptor.Funcs{SubResourcePatch: func(ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
@@ -213,7 +211,7 @@ func TestNothingIsWrittenAtRest(t *testing.T) {
 		}
 		r.rounds.running.Wait()
 	}
-	if writes != 2 { // that it is external and not paused; then what is found
-		t.Errorf("%d writes", writes)
+	if writes != 2 { // One write sets the initial status, and one records the probe result.
+		t.Errorf("got %d writes, want 2", writes)
 	}
 }

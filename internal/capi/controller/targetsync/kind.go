@@ -15,31 +15,33 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// NodeKind is what a hub has Nodes as.
+// NodeKind is the GroupVersionKind of Nodes.
 var NodeKind = corev1.SchemeGroupVersion.WithKind("Node")
 
-// NodeRights is the folder that the manager has its rights to Nodes from.
+// NodeRBACPath is the directory of the manifests that give the manager access to Nodes.
 const NodeRights = "config/rbac/nodes"
 
-// sight is whether a kind's objects are in the cache.
+// watchState records whether the objects of a target kind are cached.
 type sight struct {
-	// as is the kind as it is watched; empty: it isn't.
+	// gvk is the watched version. It is empty if the kind is not watched.
 	as schema.GroupVersionKind
-	// looked: somebody has looked whether it can be. Nothing is done about its LoadBalancers before.
+	// discovered is true after the first attempt to watch the kind. Its LoadBalancers are not
+	// reconciled before that.
 	looked bool
 }
 
-// Watches says that a kind's objects are in the cache, as that kind, and followed from now on; it returns whether that is new.
+// SetWatched records that a kind is watched and cached as gvk. It reports whether that is a change.
 func (r *Reconciler) Watches(kind rules.Kind, as schema.GroupVersionKind) bool {
 	return r.sees(kind, as)
 }
 
-// Unwatched says that a kind can't be watched now, and returns whether that is new.
+// SetUnwatched records that a kind cannot be watched. It reports whether that is a change.
 func (r *Reconciler) Unwatched(kind rules.Kind) bool {
 	return r.sees(kind, schema.GroupVersionKind{})
 }
 
-// Undecided says that nobody knows whether a kind can be, and returns whether somebody waits for a word of that: then none can.
+// SetDiscoveryFailed marks a kind as unwatched if its first discovery failed, and reports whether
+// it did. Later failures keep the previous state.
 func (r *Reconciler) Undecided(kind rules.Kind) bool { return r.blind(kind) && r.Unwatched(kind) }
 
 func (r *Reconciler) sees(kind rules.Kind, as schema.GroupVersionKind) (news bool) {
@@ -50,7 +52,7 @@ func (r *Reconciler) sees(kind rules.Kind, as schema.GroupVersionKind) (news boo
 	return !was.looked || was.as != as
 }
 
-// blind says that nobody has looked yet whether a kind can be watched, and asks for it.
+// awaitsDiscovery reports whether discovery has yet to run for a kind, and requests it if so.
 func (r *Reconciler) blind(kind rules.Kind) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,7 +66,7 @@ func (r *Reconciler) blind(kind rules.Kind) bool {
 	return true
 }
 
-// Wanted gets a word when somebody waits for a look whether a kind can be watched.
+// DiscoveryRequests returns a channel that is signaled when a reconcile is waiting for discovery.
 func (r *Reconciler) Wanted() <-chan struct{} { return r.wanted }
 
 func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
@@ -73,15 +75,15 @@ func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
 	return r.seen[kind].as
 }
 
-// unread is why none of a kind can be read; a problem's reason, cause and fix.
+// unwatchedProblem returns the problem to report for a kind that cannot be watched.
 func (r *Reconciler) unread(kind rules.Kind) *diag.Problem {
 	if kind == rules.Nodes {
-		return diag.Problemf(clusterv1.ReasonForbidden, "%s may not read Nodes: apply %s", r.who().Name, r.rights(kind))
+		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: apply %s", r.who().Name, r.rights(kind))
 	}
-	return diag.Problemf(clusterv1.ReasonNotInstalled, "no Machines are served here, or %s may not read them: install Cluster API, and apply %s", r.who().Name, r.rights(kind))
+	return diag.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API and apply %s", r.who().Name, r.rights(kind))
 }
 
-// rights is the folder that those to a kind are from.
+// rbacPath returns the directory of the RBAC manifests for a kind.
 func (r *Reconciler) rights(kind rules.Kind) string {
 	if kind == rules.Nodes {
 		return NodeRights
@@ -89,14 +91,14 @@ func (r *Reconciler) rights(kind rules.Kind) string {
 	return r.who().Rights
 }
 
-// object is a Machine or Node, and what is read of it.
+// object pairs a Machine or Node with its parsed fields.
 type object struct {
 	machines.Machine
-	// shared with the cache, where it is from there.
+	// Object may be shared with the cache and must not be modified.
 	client.Object
 }
 
-// list reads all of a kind that a namespace's LoadBalancers may have as targets; of all where that is "".
+// list returns all Nodes, or the Machines in a namespace. An empty namespace means all namespaces.
 func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Kind, namespace string) ([]object, error) {
 	var out []object
 	if kind == rules.Nodes {
@@ -121,7 +123,8 @@ func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Ki
 	return out, nil
 }
 
-// reannotate has an object's annotations come from what was read of them to what is wanted. Others, which weren't, stay.
+// reannotate replaces the annotations in read with those in want, and keeps all other annotations
+// of o.
 func reannotate(o client.Object, read, want map[string]string) {
 	out := maps.Clone(o.GetAnnotations())
 	if out == nil {

@@ -8,15 +8,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// NewCollector counts what Machines and Nodes say of LoadBalancers, as the cache has them, whenever it is asked. Where they aren't
-// followed, as by a manager that doesn't lead, there are none.
+// NewCollector returns a collector that counts cached Machines and Nodes by target state on each
+// scrape. Counts are zero if the kind is not watched, as on a manager that is not the leader.
 func NewCollector(r *Reconciler) prometheus.Collector {
 	return collector{
 		r:       r,
-		members: prometheus.NewDesc("fairlead_machines", "Machines that are targets of LoadBalancers, by state, once for each LoadBalancer.", []string{"state"}, nil),
-		nodes:   prometheus.NewDesc("fairlead_nodes", "Nodes of the hub that are targets of LoadBalancers, by state, once for each LoadBalancer.", []string{"state"}, nil),
-		held:    prometheus.NewDesc("fairlead_held_machines", "Machines whose deletion waits for a LoadBalancer.", nil, nil),
-		oldest:  prometheus.NewDesc("fairlead_held_machine_oldest_seconds", "How long the deletion of a Machine has waited for a LoadBalancer, of the one that has waited longest; 0: none does.", nil, nil),
+		members: prometheus.NewDesc("fairlead_machines", "Number of Machine targets by state. A Machine counts once per LoadBalancer.", []string{"state"}, nil),
+		nodes:   prometheus.NewDesc("fairlead_nodes", "Number of hub Node targets by state. A Node counts once per LoadBalancer.", []string{"state"}, nil),
+		held:    prometheus.NewDesc("fairlead_held_machines", "Number of Machines whose deletion is blocked by a LoadBalancer's hook.", nil, nil),
+		oldest:  prometheus.NewDesc("fairlead_held_machine_oldest_seconds", "Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.", nil, nil),
 	}
 }
 
@@ -25,14 +25,14 @@ type collector struct {
 	members, nodes, held, oldest *prometheus.Desc
 }
 
-// Describe sends what Collect does.
+// Describe implements prometheus.Collector.
 func (c collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{c.members, c.nodes, c.held, c.oldest} {
 		out <- d
 	}
 }
 
-// Collect counts.
+// Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	for kind, of := range map[rules.Kind]*prometheus.Desc{rules.Machines: c.members, rules.Nodes: c.nodes} {
 		var objects []object
@@ -48,14 +48,15 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		for _, s := range rules.States() {
 			out <- prometheus.MustNewConstMetric(of, prometheus.GaugeValue, float64(states[s]), string(s))
 		}
-		if kind == rules.Machines { // nobody holds a Node
+		if kind == rules.Machines { // Nodes have no deletion hooks.
 			out <- prometheus.MustNewConstMetric(c.held, prometheus.GaugeValue, float64(held))
 			out <- prometheus.MustNewConstMetric(c.oldest, prometheus.GaugeValue, oldest.Seconds())
 		}
 	}
 }
 
-// tally counts objects by what they say of LoadBalancers, and those that are being deleted and still have a hook of one.
+// countTargets counts targets by state. It also returns the number of deletions that a hook blocks,
+// and the age of the oldest.
 func tally(kind rules.Kind, objects []object, now time.Time) (states map[rules.State]int, held int, oldest time.Duration) {
 	states = map[rules.State]int{}
 	for i := range objects {

@@ -18,7 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// A Machine counts once for each LoadBalancer; held is one that is being deleted and has a hook of ours, whoever else holds it.
+// A Machine counts once per LoadBalancer. Only Fairlead's hooks count as blocking a deletion.
 func TestMachinesAreCountedByState(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	kind := schema.GroupVersionKind{Group: "cluster.x-k8s.io", Version: "v1beta2", Kind: "Machine"}
@@ -33,8 +33,8 @@ func TestMachinesAreCountedByState(t *testing.T) {
 		annotations map[string]string
 		deleted     time.Duration
 	}{
-		{"serves", decided(rules.Active, true), 0}, {"serves-and-leaves", both, time.Minute}, {"leaves", decided(rules.Removing, true), time.Hour},
-		{"was-let-go", decided(rules.Removed, false), 2 * time.Hour}, {"is-held-by-others", foreign, 3 * time.Hour}, {"is-nobodys", nil, 0},
+		{"active", decided(rules.Active, true), 0}, {"active-and-removing", both, time.Minute}, {"removing", decided(rules.Removing, true), time.Hour},
+		{"removed", decided(rules.Removed, false), 2 * time.Hour}, {"foreign-hook", foreign, 3 * time.Hour}, {"not-a-target", nil, 0},
 	} {
 		u := &unstructured.Unstructured{}
 		u.SetGroupVersionKind(kind)
@@ -65,18 +65,18 @@ func TestMachinesAreCountedByState(t *testing.T) {
 	shown(expected(machines, map[rules.State]int{rules.Active: 1, rules.Removing: 1}, 2, 3600))
 }
 
-// expected is what is shown of so many Machines and Nodes.
+// expected returns the Prometheus text output for the given counts.
 func expected(states, nodes map[rules.State]int, held, oldest int) string {
 	b := &strings.Builder{}
-	b.WriteString("# HELP fairlead_held_machine_oldest_seconds How long the deletion of a Machine has waited for a LoadBalancer, of the one that has waited longest; 0: none does.\n# TYPE fairlead_held_machine_oldest_seconds gauge\n")
+	b.WriteString("# HELP fairlead_held_machine_oldest_seconds Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.\n# TYPE fairlead_held_machine_oldest_seconds gauge\n")
 	fmt.Fprintf(b, "fairlead_held_machine_oldest_seconds %d\n", oldest)
-	b.WriteString("# HELP fairlead_held_machines Machines whose deletion waits for a LoadBalancer.\n# TYPE fairlead_held_machines gauge\n")
+	b.WriteString("# HELP fairlead_held_machines Number of Machines whose deletion is blocked by a LoadBalancer's hook.\n# TYPE fairlead_held_machines gauge\n")
 	fmt.Fprintf(b, "fairlead_held_machines %d\n", held)
-	b.WriteString("# HELP fairlead_machines Machines that are targets of LoadBalancers, by state, once for each LoadBalancer.\n# TYPE fairlead_machines gauge\n")
+	b.WriteString("# HELP fairlead_machines Number of Machine targets by state. A Machine counts once per LoadBalancer.\n# TYPE fairlead_machines gauge\n")
 	for _, s := range rules.States() {
 		fmt.Fprintf(b, "fairlead_machines{state=%q} %d\n", s, states[s])
 	}
-	b.WriteString("# HELP fairlead_nodes Nodes of the hub that are targets of LoadBalancers, by state, once for each LoadBalancer.\n# TYPE fairlead_nodes gauge\n")
+	b.WriteString("# HELP fairlead_nodes Number of hub Node targets by state. A Node counts once per LoadBalancer.\n# TYPE fairlead_nodes gauge\n")
 	for _, s := range rules.States() {
 		fmt.Fprintf(b, "fairlead_nodes{state=%q} %d\n", s, nodes[s])
 	}

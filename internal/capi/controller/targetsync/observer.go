@@ -20,23 +20,23 @@ func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBal
 	case known:
 		return o, nil
 	case class != nil:
-		return o, diag.Problemf(clusterv1.ReasonNotSupported, "class %q has neither proxies, a Service nor a template, so that nobody can be asked: use one that has", class.Name)
+		return o, diag.Problemf(clusterv1.ReasonNotSupported, "LoadBalancerClass %q has no proxy, Service or template backend to report target status: use a class that has one", class.Name)
 	case l.Spec.ClassName == "":
-		return o, &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "no class is named, so that it isn't known which proxies are to be asked: set spec.className"}
+		return o, &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "cannot determine target status without a LoadBalancerClass: set spec.className"}
 	}
-	return o, diag.Problemf(clusterv1.ReasonClassNotFound, "class %q doesn't exist, so that it isn't known which proxies are to be asked: create it, or mend spec.className", l.Spec.ClassName)
+	return o, diag.Problemf(clusterv1.ReasonClassNotFound, "LoadBalancerClass %q not found: create it, or recreate the LoadBalancer with another class", l.Spec.ClassName)
 }
 
-// Elsewhere speaks for the proxies of a hub that is another cluster than the Machines'. It is safe for concurrent use, and wakes
-// LoadBalancers through the Queue.
+// RemoteHub provides target status from a hub outside the management cluster. It must be safe for
+// concurrent use and must enqueue LoadBalancers when their status changes.
 type Elsewhere interface {
-	// Sees returns what the hub says of the targets of a TargetGroup that is here, each by its place. since is the generation in
-	// which one was first seen as it stands there now: what the hub says of an earlier one is of another time.
+	// ObserveTargets returns a function that gives the hub's status for the target at an index of g.
+	// since returns the generation in which a target last changed. Older status is ignored.
 	Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) rules.Sight, error)
 }
 
-// elsewhere is the witness of LoadBalancers that the proxies of such a hub serve. A hub that can't be reached is no reason to
-// stand still: it just has no new word.
+// remoteObserver adapts a RemoteHub to backend.TargetObserver. An unreachable hub does not pause
+// reconciliation; it only provides no new status.
 type elsewhere struct{ hub Elsewhere }
 
 func (e elsewhere) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) rules.Sight, error) {

@@ -19,7 +19,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Whatever serves a class now, and says of a member that it has gone: proxies that served the class before, and may still send, are asked too.
+// After a class switches to another backend, its former proxies may still send traffic. A target is
+// only drained once they confirm it too.
 func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", Generation: 7, ResourceVersion: "7"},
@@ -28,10 +29,10 @@ func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 	wants := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining)}
 	answers := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining), rules.AnswerPrefix + "api": string(rules.AnswerGone)}
 	ref := clusterv1.ObjectReference{Kind: "F5Pool", Name: "by-hand"}
-	none := metav1.Duration{Duration: time.Nanosecond} // connections have had their time
+	none := metav1.Duration{Duration: time.Nanosecond} // The drain timeout expires immediately.
 	for name, class := range map[string]v1alpha1.LoadBalancerClassSpec{
-		"service": {Service: &v1alpha1.ClassService{Type: "LoadBalancer"}, Defaults: &v1alpha1.ClassDefaults{DrainTimeout: &none}},
-		"others":  {HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: ref}},
+		"service":  {Service: &v1alpha1.ClassService{Type: "LoadBalancer"}, Defaults: &v1alpha1.ClassDefaults{DrainTimeout: &none}},
+		"external": {HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: ref}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Now()
@@ -64,20 +65,21 @@ func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 				state   v1alpha1.ReportedState
 				waits   string
 			}{
-				{"has yet to hear of it", 6, v1alpha1.ReportedGone, "has not applied it yet"},
+				{"is behind", 6, v1alpha1.ReportedGone, "has not applied it yet"},
 				{"has connections", 7, v1alpha1.ReportedDraining, "has open connections"},
-				{"has let go", 7, v1alpha1.ReportedGone, ""},
+				{"has finished draining", 7, v1alpha1.ReportedGone, ""},
 			} {
 				edge.Through = ack.Vector{ack.TargetGroups: step.through, ack.Addresses: step.through}
 				edge.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: step.state}}}}
 				if s, again := sees(); s.Gone != (step.waits == "") || !strings.Contains(ack.Names(s.Against), step.waits) || !s.Gone && (again <= 0 || again > lookAgain) {
-					t.Errorf("the proxy %s: %+v, again after %s", step.what, s, again)
+					t.Errorf("proxy %s: unexpected observation %+v with requeue after %s", step.what, s, again)
 				}
 			}
-			if name != "others" {
+			if name != "external" {
 				return
 			}
-			// Proxies that have stopped don't speak for who serves now, and all are named that are waited for.
+			// The current backend must also confirm the drain, and the message lists everything that is
+			// pending.
 			says = wants
 			if s, _ := sees(); s.Gone || !strings.Contains(s.Waits, "Gone yet") {
 				t.Errorf("%+v", s)

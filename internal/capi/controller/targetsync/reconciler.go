@@ -28,60 +28,64 @@ import (
 )
 
 const (
-	// Pause is the least time between what proxies say and the round that it makes.
+	// ReportDelay batches proxy reports by delaying the reconcile that they trigger.
 	Pause = 500 * time.Millisecond
-	// lookAgain is when what isn't watched, or was refused, is looked at again.
+	// pollInterval is the requeue delay after a rejected write or while waiting for an unwatched
+	// object.
 	lookAgain = 15 * time.Second
 )
 
-// Clusters reads Clusters from the API server itself.
+// ClusterReader reads Clusters directly from the API server.
 type Clusters interface {
-	// Served is a kind of Cluster API in the version that the hub serves; empty: it doesn't.
+	// ServedKind returns the served version of a Cluster API kind. It is empty if the CRD is not
+	// installed.
 	Served(kind string) (schema.GroupVersionKind, error)
 	Look(ctx context.Context, key types.NamespacedName) (clusterendpoint.Cluster, error)
 }
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads our kinds from the cache, and writes; Cache reads Machines and Nodes from it; Reader reads from the API server itself.
+	// Client reads Fairlead's kinds from the cache, and Cache reads Machines and Nodes from it.
+	// Reader reads directly from the API server.
 	Client        client.Client
 	Cache, Reader client.Reader
 	Clusters      Clusters
-	// Elsewhere speaks for the proxies where the hub is another cluster than the Machines'; then there is no Fleet, and no Backends.
+	// RemoteHub replaces the proxy tracker and Backends if the hub is another cluster.
 	Elsewhere Elsewhere
 	Fleet     *proxytracker.Fleet
 	Backends  backend.Registry
-	// Versions of TargetGroups.
+	// Versions tracks the resource versions of TargetGroups.
 	Versions *kube.Versions
 	Events   kube.Recorder[*clusterv1.LoadBalancer]
 	Now      func() time.Time
 }
 
-// Reconciler reconciles the members of one LoadBalancer at a time.
+// Reconciler syncs the Machine or Node targets of LoadBalancers.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
 
 	mu   sync.Mutex
 	seen map[rules.Kind]sight
-	// known are the LoadBalancers whose members are followed.
+	// tracked holds the LoadBalancers whose targets are being synced.
 	known map[types.NamespacedName]known
-	// leaving is since when a Machine, by its UID, is to leave a LoadBalancer.
+	// removingSince records when each target started to wait for removal.
 	leaving map[leaver]time.Time
 	pins    map[pin]*pinned
-	// missed is when a LoadBalancer was first missed of which something is left.
+	// missingSince records when a LoadBalancer with leftover hooks or TargetGroups was first found
+	// missing.
 	missed map[types.NamespacedName]time.Time
-	// pools by who of them lives, as it was last seen.
+	// pools holds the last proxyFingerprint of each proxy pool.
 	pools  map[string]string
 	wanted chan struct{}
 }
 
-// known is what is remembered of a LoadBalancer.
+// trackedLoadBalancer determines which proxy changes enqueue a LoadBalancer.
 type known struct {
-	// pool of its proxies.
+	// pool is the proxy pool that serves the LoadBalancer.
 	pool string
-	// waits for a word of theirs.
+	// waiting is true if a target is waiting for a proxy report.
 	waits bool
 }
 
@@ -90,7 +94,7 @@ type leaver struct {
 	uid string
 }
 
-// New returns a reconciler that hears of changes in the fleet.
+// New returns a Reconciler and subscribes it to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{
 		Options: o, Queue: &kube.Queue{}, known: map[types.NamespacedName]known{}, leaving: map[leaver]time.Time{}, pins: map[pin]*pinned{}, pools: map[string]string{}, missed: map[types.NamespacedName]time.Time{},
@@ -102,10 +106,10 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Reconcile brings the members of one LoadBalancer as far as they can come.
+// Reconcile syncs the targets of one LoadBalancer.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	if r.blind(rules.Machines) {
-		return reconcile.Result{}, nil // all are woken in a moment
+		return reconcile.Result{}, nil // All LoadBalancers are enqueued after discovery.
 	}
 	l := &clusterv1.LoadBalancer{}
 	switch err := r.Client.Get(ctx, req.NamespacedName, l); {
@@ -128,7 +132,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		}
 		return r.letGo(ctx, l, class)
 	}
-	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.Elsewhere != nil) && !r.watched(kind).Empty() { // else nothing of it is written, and there is nothing to take away before it goes
+	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.Elsewhere != nil) && !r.watched(kind).Empty() { // Otherwise nothing is written, so no finalizer is needed.
 		if err := kube.Guard(ctx, r.Client, l, clusterv1.MembersFinalizer); err != nil {
 			return reconcile.Result{}, err
 		}
@@ -160,8 +164,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: again}, errors.Join(failed, r.say(ctx, v, &plan))
 }
 
-// refusal tells what write failed at apart: what is to be said, and tried again later, and what passes by itself, as where an
-// object was written meanwhile.
+// classifyWriteError splits joined write errors into a problem to report in the status and
+// transient errors, such as conflicts, that only need a retry.
 func (r *Reconciler) refusal(kind rules.Kind, err error) (*diag.Problem, error) {
 	if err == nil {
 		return nil, nil
@@ -177,15 +181,15 @@ func (r *Reconciler) refusal(kind rules.Kind, err error) (*diag.Problem, error) 
 		case apierrors.IsConflict(e), errors.Is(e, context.Canceled):
 			passing = append(passing, e)
 		case apierrors.IsForbidden(e) && (out == nil || out.Reason != clusterv1.ReasonForbidden):
-			out = diag.Problemf(clusterv1.ReasonForbidden, "%s may not do what its %ss need: apply %s, or see what forbids it (%v)", r.who().Name, kind, r.rights(kind), e)
+			out = diag.Problemf(clusterv1.ReasonForbidden, "%s was denied a write needed to sync %s targets: apply %s, or check quotas and admission policies (%v)", r.who().Name, kind, r.rights(kind), e)
 		case out == nil:
-			out = diag.Problemf(clusterv1.ReasonWriteFailed, "it is tried again, while all else goes on: %v", e)
+			out = diag.Problemf(clusterv1.ReasonWriteFailed, "failed to update some targets, will retry: %v", e)
 		}
 	}
 	return out, errors.Join(passing...)
 }
 
-// who follows the Machines.
+// component returns the component that runs this controller.
 func (r *Reconciler) who() contract.Who {
 	if r.Elsewhere != nil {
 		return contract.Agent()
@@ -193,9 +197,10 @@ func (r *Reconciler) who() contract.Who {
 	return contract.Manager()
 }
 
-// kindOf is the kind of a LoadBalancer's targets that are to be followed; "": none are. class is its own; nil: there is none.
+// kindOf returns a LoadBalancer's class, or nil, and its target kind. The kind is empty if this
+// controller does not manage the targets.
 func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (class *v1alpha1.LoadBalancerClass, kind rules.Kind, err error) {
-	if r.Elsewhere != nil { // classes, Tenants and Nodes are the hub's
+	if r.Elsewhere != nil { // Classes, Tenants and Node targets only exist in the hub.
 		if translate.OfMachines(l) {
 			kind = rules.Machines
 		}
@@ -221,7 +226,8 @@ func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (cla
 	return class, kind, err
 }
 
-// kindBefore is that from which a LoadBalancer's TargetGroups were made: what there is stays until somebody mends a kind that there is not.
+// previousKind returns the kind from which the existing TargetGroups were generated. It is used to
+// keep the targets while spec.targetKind is invalid.
 func (r *Reconciler) kindBefore(ctx context.Context, l *clusterv1.LoadBalancer) (kind rules.Kind, err error) {
 	groups, _, err := r.generated(ctx, r.Client, client.ObjectKeyFromObject(l))
 	for _, g := range groups {
@@ -230,7 +236,7 @@ func (r *Reconciler) kindBefore(ctx context.Context, l *clusterv1.LoadBalancer) 
 	return kind, err
 }
 
-// unknownKind is what is wrong with a LoadBalancer that calls its targets by a kind that there is not; nil: nothing.
+// validateTargetKind returns an error if spec.targetKind is not a known kind.
 func unknownKind(l *clusterv1.LoadBalancer) error {
 	if kind := translate.UnknownKind(l); kind != "" {
 		return fmt.Errorf("spec.targetKind: kind %q is unknown: use TargetGroup, Machine or Node", kind)
@@ -238,7 +244,8 @@ func unknownKind(l *clusterv1.LoadBalancer) error {
 	return nil
 }
 
-// remember notes what the LoadBalancer waits for, and returns when it is to be looked at again; 0: when something wakes it.
+// track records whether the LoadBalancer is waiting for proxies and returns its requeue delay, or 0
+// for none.
 func (r *Reconciler) remember(of types.NamespacedName, v *view, plan *machines.Plan) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -264,7 +271,7 @@ func (r *Reconciler) remember(of types.NamespacedName, v *view, plan *machines.P
 			within(v.Shared.MaxWait/2 - m.Seen.Waited)
 			within(v.Shared.MaxWait - m.Seen.Waited)
 			if v.Kind == rules.Machines {
-				within(lookAgain) // its Cluster's control plane isn't watched
+				within(lookAgain) // The Cluster's control plane object is not watched.
 			}
 		}
 	}

@@ -18,8 +18,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// A target goes when no EndpointSlice has it ready, whosever, and its connections had their time since; what was seen of it
-// before it was to drain, or while it was ready again, doesn't count.
+// A target is drained once no EndpointSlice has listed it as ready for the whole drain timeout. The
+// timeout restarts if the target becomes ready or starts draining again.
 func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, pins: map[pin]*pinned{}}
@@ -46,23 +46,23 @@ func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 	for _, step := range []struct {
 		what  string
 		after time.Duration
-		state v1alpha1.TargetState // "": as before
+		state v1alpha1.TargetState // Empty keeps the previous state.
 		slice []discoveryv1.EndpointSlice
 		gone  bool
 		says  string
 		again time.Duration
 	}{
 		{what: "still ready", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &yes)}, says: "EndpointSlice s has it ready"},
-		{what: "by somebody else", after: time.Hour, slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "EndpointSlice s has it ready"},
-		{what: "not said", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", nil)}, says: "EndpointSlice s has it ready"},
-		{what: "by its other address", slice: []discoveryv1.EndpointSlice{slice("api", "fd00:0::1", &yes)}, says: "EndpointSlice s has it ready"},
+		{what: "ready in an unmanaged slice", after: time.Hour, slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "EndpointSlice s has it ready"},
+		{what: "readiness unset", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", nil)}, says: "EndpointSlice s has it ready"},
+		{what: "second address ready", slice: []discoveryv1.EndpointSlice{slice("api", "fd00:0::1", &yes)}, says: "EndpointSlice s has it ready"},
 		{what: "not ready", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &no), slice("api", "10.0.0.2", &yes)}, says: "have until 2026-01-01T01:01:00Z to end", again: time.Minute},
-		{what: "a while later", after: 59 * time.Second, says: "have until 2026-01-01T01:01:00Z", again: time.Second},
+		{what: "just before the timeout", after: 59 * time.Second, says: "have until 2026-01-01T01:01:00Z", again: time.Second},
 		{what: "ready again", slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "has it ready"},
-		{what: "and not", after: time.Second, says: "have until 2026-01-01T01:02:00Z", again: time.Minute},
-		{what: "all its time", after: time.Minute, gone: true},
-		{what: "it serves", state: v1alpha1.TargetServing, slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &yes)}},
-		{what: "and drains once more", state: v1alpha1.TargetDraining, says: "have until 2026-01-01T01:03:00Z", again: time.Minute},
+		{what: "not ready again", after: time.Second, says: "have until 2026-01-01T01:02:00Z", again: time.Minute},
+		{what: "timeout expired", after: time.Minute, gone: true},
+		{what: "serving again", state: v1alpha1.TargetServing, slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &yes)}},
+		{what: "draining again", state: v1alpha1.TargetDraining, says: "have until 2026-01-01T01:03:00Z", again: time.Minute},
 	} {
 		now = now.Add(step.after)
 		if step.state != "" {
@@ -72,7 +72,7 @@ func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 		}
 		s, again := sees(step.slice...)
 		if s.Gone != step.gone || !strings.Contains(s.Waits, step.says) || again != step.again {
-			t.Errorf("%s: %+v, again after %s", step.what, s, again)
+			t.Errorf("%s: unexpected observation %+v with requeue after %s", step.what, s, again)
 		}
 	}
 }

@@ -27,7 +27,7 @@ import (
 // Name identifies the controller in logs, metrics and the --controllers flag.
 const Name = "member"
 
-// lookForMachines is how often the hub is asked whether it serves Machines, and lets the manager read them, and Nodes.
+// discoveryInterval is how often to check that Machines and Nodes can be watched.
 const lookForMachines = 10 * time.Second
 
 // SetupWithManager adds the controller and its watches to m.
@@ -92,31 +92,33 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	}))
 }
 
-// following is how the controller of members comes to hear of Machines, which may be installed, and taken away, at any time; so may the
-// rights to read them, and Nodes.
+// kindWatcher starts the watches on Machines and Nodes. Their CRDs and RBAC permissions can be
+// added or removed at any time.
 type following struct {
 	*setup.Manager
 	controller controller.Controller
 	members    *Reconciler
-	// heard are the kinds that the controller hears of.
+	// started holds the kinds whose watch is running.
 	heard map[schema.GroupVersionKind]bool
-	// unread: whether a kind can be followed couldn't be read the last time, and the log has it.
+	// failing holds the kinds whose last discovery failed, to avoid logging the error again.
 	unread map[rules.Kind]bool
 }
 
-// look says whether anything has changed about whether Machines and Nodes can be followed. Where that can't be found out, nothing has.
+// discover starts the watches that have become possible. It reports whether the availability of
+// Machines or Nodes has changed.
 func (f *following) look(ctx context.Context) (news bool, _ error) {
 	machine, cluster, err := f.served(ctx)
 	news, failed := f.found(rules.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.hear(ctx, machine, cluster) })
 	if failed != nil || f.members.Elsewhere != nil || !f.ofNodes(ctx) {
 		return news, failed
 	}
-	// Nobody is asked for Nodes, and none is held in memory, where no LoadBalancer has any.
+	// To save memory, Nodes are only watched once a LoadBalancer targets them.
 	also, failed := f.found(rules.Nodes, NodeKind, false, f.CanWatch(ctx, NodeKind), func() error { return f.hearNodes(ctx) })
 	return news || also, failed
 }
 
-// found tells the reconciler what was found out of a kind; absent: the hub doesn't serve it.
+// handleDiscovery starts the watch for a kind if possible and updates the reconciler. absent means
+// that the CRD is not installed.
 func (f *following) found(kind rules.Kind, as schema.GroupVersionKind, absent bool, err error, hear func() error) (news bool, _ error) {
 	unread := f.unread[kind]
 	f.unread[kind] = err != nil && !apierrors.IsForbidden(err) && !apierrors.IsNotFound(err)
@@ -124,8 +126,8 @@ func (f *following) found(kind rules.Kind, as schema.GroupVersionKind, absent bo
 	case apierrors.IsForbidden(err), apierrors.IsNotFound(err), absent:
 		return f.members.Unwatched(kind), nil
 	case err != nil:
-		if !unread { // once, for as long as the hub is away
-			f.Logger.Error("whether a kind can be watched can't be read", "kind", string(kind), "err", err)
+		if !unread { // Log only the first of consecutive failures.
+			f.Logger.Error("failed to check whether the target kind can be watched", "kind", string(kind), "err", err)
 		}
 		return f.members.Undecided(kind), nil
 	}
@@ -135,19 +137,20 @@ func (f *following) found(kind rules.Kind, as schema.GroupVersionKind, absent bo
 	return f.members.Watches(kind, as), nil
 }
 
-// ofNodes says that a LoadBalancer has Nodes as its targets, or had.
+// needsNodes reports whether any LoadBalancer targets Nodes or any TargetGroup generated from Nodes
+// remains.
 func (f *following) ofNodes(ctx context.Context) bool {
 	if len(f.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return translate.KindOf(l) == rules.Nodes })) > 0 {
 		return true
 	}
 	list := &v1alpha1.TargetGroupList{}
 	if err := f.Client.List(ctx, list, client.MatchingLabels{v1alpha1.LabelGeneratedFrom: string(rules.Nodes)}, client.UnsafeDisableDeepCopy); err != nil {
-		f.Logger.Error("targetgroups can't be listed", "err", err)
+		f.Logger.Error("failed to list TargetGroups", "err", err)
 	}
 	return len(list.Items) > 0
 }
 
-// hearNodes has the controller hear of Nodes, likewise.
+// watchNodes starts the Node watch unless it is already running.
 func (f *following) hearNodes(ctx context.Context) error {
 	if f.heard[NodeKind] {
 		return nil
@@ -162,7 +165,8 @@ func (f *following) hearNodes(ctx context.Context) error {
 	return nil
 }
 
-// served are the kinds that the hub serves now, and lets this process watch; empty: it serves none.
+// servedKinds returns the served versions of Machine and Cluster, which are empty if the CRD is
+// missing. It returns an error if this process cannot watch them.
 func (f *following) served(ctx context.Context) (machine, cluster schema.GroupVersionKind, err error) {
 	for _, k := range []struct {
 		name string
@@ -178,14 +182,14 @@ func (f *following) served(ctx context.Context) (machine, cluster schema.GroupVe
 	return machine, cluster, nil
 }
 
-// hear has the controller hear of them from now on, until the process ends: an informer whose rights are taken away asks until it has
-// them back.
+// watchMachines starts the Machine and Cluster watches. They are never stopped: if permissions are
+// revoked, the informers retry until they are restored.
 func (f *following) hear(ctx context.Context, machine, cluster schema.GroupVersionKind) error {
 	if f.heard[machine] && f.heard[cluster] {
 		return nil
 	}
 	m, c := setup.Unstructured(machine), setup.Metadata(cluster)
-	if _, err := f.GetCache().GetInformer(ctx, m); err != nil { // it waits until the first list is in
+	if _, err := f.GetCache().GetInformer(ctx, m); err != nil { // This blocks until the cache has synced.
 		return err
 	}
 	if err := setup.Watch(f.controller, f.Kind(m, f.members.OfMachine), f.Kind(c, f.members.OfCluster, setup.ContentChanged)); err != nil {

@@ -28,7 +28,7 @@ import (
 
 var machineKind = schema.GroupVersionKind{Group: "cluster.x-k8s.io", Version: "v1beta2", Kind: "Machine"}
 
-// lagging reads what a cache has, and writes to the API server.
+// staleClient reads from a separate, stale cache and writes to the API server.
 type lagging struct {
 	client.Client
 	cache client.Client
@@ -42,7 +42,7 @@ func (l lagging) List(ctx context.Context, list client.ObjectList, opts ...clien
 	return l.cache.List(ctx, list, opts...)
 }
 
-// oneCluster is there, and nothing is wrong with it.
+// oneCluster is a ClusterReader that always finds an active Cluster.
 type oneCluster struct{}
 
 func (oneCluster) Served(string) (schema.GroupVersionKind, error) { return machineKind, nil }
@@ -51,8 +51,8 @@ func (oneCluster) Look(context.Context, types.NamespacedName) (clusterendpoint.C
 	return clusterendpoint.Cluster{Found: true}, nil
 }
 
-// A target drained, and proxies said so; then it was to serve again, and its Machine is deleted before the cache has the TargetGroup. What
-// proxies said was of before: the hook stays.
+// A drained target starts serving again, and its Machine is deleted before the cache sees the new
+// TargetGroup. The old drain report must not cause the hook to be removed.
 func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -92,8 +92,8 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 		live  *v1alpha1.TargetGroup
 		stays bool
 	}{
-		"it serves again": {group(8, "80", v1alpha1.TargetServing), true},
-		"it still drains": {group(7, "7", v1alpha1.TargetDraining), false},
+		"serving again":  {group(8, "80", v1alpha1.TargetServing), true},
+		"still draining": {group(7, "7", v1alpha1.TargetDraining), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			build := func(g *v1alpha1.TargetGroup) client.Client {
@@ -101,7 +101,7 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 					WithIndex(&v1alpha1.Tenant{}, kube.TenantByNamespace, func(o client.Object) []string { return []string{o.(*v1alpha1.Tenant).NamespaceName()} }).Build()
 			}
 			cache, server := build(group(7, "7", v1alpha1.TargetDraining)), build(c.live)
-			for _, of := range []client.Client{cache, server} { // the cache has heard that much
+			for _, of := range []client.Client{cache, server} { // The cache does see the Machine's deletion.
 				if err := of.Delete(t.Context(), machine()); err != nil {
 					t.Fatal(err)
 				}
@@ -124,7 +124,7 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 				t.Fatal(e)
 			}
 			if _, stays := m.GetAnnotations()[hook]; stays != c.stays {
-				t.Errorf("the hook is there: %v, annotations %v (%v)", stays, m.GetAnnotations(), err)
+				t.Errorf("hook present = %v, want %v; annotations %v, error %v", stays, c.stays, m.GetAnnotations(), err)
 			}
 		})
 	}

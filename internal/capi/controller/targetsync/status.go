@@ -13,10 +13,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// maxTargets is how many a status has room for.
+// maxTargets is the maximum length of status.targets.
 const maxTargets = 1000
 
-// say writes what became of the members to the LoadBalancer's status. While nothing may move they stay as they were said.
+// updateStatus writes the targets and the TargetsSynced condition to the LoadBalancer's status. The
+// target list is left unchanged while reconciliation is paused.
 func (r *Reconciler) say(ctx context.Context, v *view, plan *machines.Plan) error {
 	l := v.LoadBalancer
 	next := l.DeepCopy()
@@ -34,7 +35,8 @@ func (r *Reconciler) say(ctx context.Context, v *view, plan *machines.Plan) erro
 	return nil
 }
 
-// describe sets the targets of a status that was before.
+// setTargetStatus fills in the targets of s. Targets whose state is the same as in before keep
+// their timestamp.
 func describe(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now metav1.Time) {
 	old := map[string]clusterv1.TargetStatus{}
 	for _, t := range before.Targets {

@@ -16,9 +16,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// write brings Machines and TargetGroups to what the plan says, in the order that is safe wherever it stops. What fails holds
-// up nobody else: a Machine whose hook couldn't be written isn't placed, for a plan places only those that were read with one,
-// and each hook that goes may go as things stood before this round. The error is all that failed, joined.
+// applyPlan adds hooks, updates TargetGroups and then removes hooks, so it is safe to interrupt. It
+// continues after errors and returns them joined. That is safe because no write depends on another
+// in the same plan: only Machines that already had a hook are added as targets, and hook removals
+// are based on the state before this reconcile.
 func (r *Reconciler) write(ctx context.Context, v *view, plan *machines.Plan) error {
 	if v.Shared.Frozen != "" {
 		return nil
@@ -43,7 +44,8 @@ func (r *Reconciler) write(ctx context.Context, v *view, plan *machines.Plan) er
 	return errors.Join(failed...)
 }
 
-// label gives a Machine of the control plane the label that names its LoadBalancer, for the default selector.
+// label adds the LoadBalancer's name label to a control plane Machine, so that the default selector
+// matches it.
 func (r *Reconciler) label(ctx context.Context, v *view, m *machines.Machine) error {
 	return r.patch(ctx, v, m.UID, func(o client.Object) {
 		labels := maps.Clone(o.GetLabels())
@@ -52,7 +54,7 @@ func (r *Reconciler) label(ctx context.Context, v *view, m *machines.Machine) er
 	})
 }
 
-// annotate writes a Machine's hook and state, or a Node's state. One that is gone, or was written since, is looked at anew.
+// annotate writes the hook and state annotations of a Machine, or the state annotation of a Node.
 func (r *Reconciler) annotate(ctx context.Context, v *view, m *machines.Member) error {
 	want := m.Annotations(v.LoadBalancer)
 	if m.Machine.Still() != "" || maps.Equal(want, m.Machine.Annotations) {
@@ -62,7 +64,7 @@ func (r *Reconciler) annotate(ctx context.Context, v *view, m *machines.Member) 
 		return err
 	}
 	if m.Seen.Hook && !m.Hook {
-		r.Logger.Info("hook lifted", "loadbalancer", client.ObjectKeyFromObject(v.LoadBalancer).String(), "machine", m.Machine.Name, "state", string(m.State))
+		r.Logger.Info("removed deletion hook from Machine", "loadbalancer", client.ObjectKeyFromObject(v.LoadBalancer).String(), "machine", m.Machine.Name, "state", string(m.State))
 		if m.Reason == rules.ReasonMaxWaitPassed && r.Events != nil {
 			r.Events.Event(v.LoadBalancer, "Warning", m.Reason, fmt.Sprintf("Machine %s: %s.", m.Machine.Name, m.Message))
 		}
@@ -70,7 +72,8 @@ func (r *Reconciler) annotate(ctx context.Context, v *view, m *machines.Member) 
 	return nil
 }
 
-// patch writes to one of a view's objects; a later write of this round begins where it ended.
+// patch patches an object and stores the result in v, so that later patches use the new resource
+// version.
 func (r *Reconciler) patch(ctx context.Context, v *view, uid string, change func(client.Object)) error {
 	next, err := r.patchOne(ctx, v.Kind, v.objects[uid], change)
 	if err == nil {
@@ -79,8 +82,8 @@ func (r *Reconciler) patch(ctx context.Context, v *view, uid string, change func
 	return err
 }
 
-// patchOne writes what change changes of an object's metadata, if it is still as it was read, and returns what it is then. One that is
-// gone is no error.
+// patchOne applies change with optimistic locking and returns the updated object. It ignores
+// NotFound errors.
 func (r *Reconciler) patchOne(ctx context.Context, kind rules.Kind, was client.Object, change func(client.Object)) (client.Object, error) {
 	next := was.DeepCopyObject().(client.Object)
 	change(next)
@@ -94,12 +97,13 @@ func (r *Reconciler) patchOne(ctx context.Context, kind rules.Kind, was client.O
 	return next, nil
 }
 
-// nameOf an object as messages have it, with its namespace where it has one.
+// nameOf returns namespace/name, or only the name of a cluster-scoped object.
 func nameOf(o client.Object) string {
 	return strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/")
 }
 
-// place writes the TargetGroups, each by itself.
+// syncTargetGroups creates, updates and deletes TargetGroups to match the plan. It continues after
+// errors.
 func (r *Reconciler) place(ctx context.Context, v *view, plan *machines.Plan) error {
 	var failed []error
 	for i, targets := range plan.Groups {
@@ -114,7 +118,7 @@ func (r *Reconciler) place(ctx context.Context, v *view, plan *machines.Plan) er
 			continue
 		}
 		next.Spec.Targets = targets
-		// A patch, for the cache leaves annotations out.
+		// An update would erase annotations, because the cache strips them.
 		if err := r.Client.Patch(ctx, next, client.MergeFromWithOptions(g, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
 			failed = append(failed, fmt.Errorf("writing TargetGroup %s/%s: %w", g.Namespace, g.Name, err))
 		}
@@ -127,8 +131,8 @@ func (r *Reconciler) place(ctx context.Context, v *view, plan *machines.Plan) er
 	return errors.Join(failed...)
 }
 
-// note has a TargetGroup say what its targets are made from, and whose Machines they are: where none is there to tell, whether that
-// Cluster is paused counts.
+// setSourceLabels labels a TargetGroup with its target kind and Cluster. The Cluster label lets the
+// controller check whether the Cluster is paused even when no Machines remain.
 func note(g *v1alpha1.TargetGroup, v *view) {
 	g.Labels[v1alpha1.LabelGeneratedFrom] = string(v.Kind)
 	switch {
@@ -159,19 +163,20 @@ func (r *Reconciler) create(ctx context.Context, v *view, number int, targets []
 	return nil
 }
 
-// taken is for a TargetGroup whose name there is already: a conflict if the cache lags, else somebody's.
+// alreadyExistsError returns the error for a TargetGroup name that is in use. It is a retryable
+// conflict if this controller generated the existing object.
 func (r *Reconciler) taken(ctx context.Context, g *v1alpha1.TargetGroup) error {
 	other := &v1alpha1.TargetGroup{}
 	if err := r.Reader.Get(ctx, client.ObjectKeyFromObject(g), other); err != nil {
 		return fmt.Errorf("reading TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
 	}
 	if generated(other) {
-		return apierrors.NewConflict(v1alpha1.GroupVersion.WithResource("targetgroups").GroupResource(), g.Name, errors.New("it was made a moment ago"))
+		return apierrors.NewConflict(v1alpha1.GroupVersion.WithResource("targetgroups").GroupResource(), g.Name, errors.New("it was created concurrently"))
 	}
-	return fmt.Errorf("TargetGroup %s/%s isn't generated, and has the name that one for %ss needs: rename it", g.Namespace, g.Name, g.Labels[v1alpha1.LabelGeneratedFrom])
+	return fmt.Errorf("TargetGroup %s/%s uses a name that is reserved for the group generated from %ss: recreate it with another name", g.Namespace, g.Name, g.Labels[v1alpha1.LabelGeneratedFrom])
 }
 
-// drop deletes a TargetGroup, if it is still as it was read.
+// deleteGroup deletes a TargetGroup unless it has changed since it was read.
 func (r *Reconciler) drop(ctx context.Context, g *v1alpha1.TargetGroup) error {
 	if err := r.Client.Delete(ctx, g, client.Preconditions{UID: &g.UID, ResourceVersion: &g.ResourceVersion}); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting TargetGroup %s/%s: %w", g.Namespace, g.Name, err)

@@ -1,4 +1,4 @@
-// Package unmanagedcluster says that infrastructure which nobody manages is provisioned, as soon as the Cluster that it is of has an
-// endpoint, or a control plane that somebody else runs, who makes the endpoint. Cluster and control plane are read from the API server itself;
-// nothing but the status is written.
+// Package unmanagedcluster marks an UnmanagedCluster as provisioned once its Cluster has an
+// endpoint, or has an externally managed control plane that will provide one. It reads the Cluster
+// and control plane directly from the API server and only writes status.
 package unmanagedcluster

@@ -16,18 +16,20 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// ManagedBy is Cluster API's annotation on infrastructure of which somebody else writes the status.
+// ManagedByAnnotation is the Cluster API annotation for infrastructure whose status another system
+// writes.
 const ManagedBy = "cluster.x-k8s.io/managed-by"
 
-// lookAgain is when the control plane that a Cluster without an endpoint refers to is looked at again: nobody watches it.
+// pollInterval is the requeue delay while waiting for the control plane object, which is not
+// watched.
 const lookAgain = 5 * time.Second
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
-	// Client reads the cache and writes; Reader reads from the API server itself.
+	// Client reads from the cache. Reader reads directly from the API server.
 	Client client.Client
 	Reader client.Reader
-	// Kinds says in which version the hub serves a kind, if at all.
+	// Mapper finds the served version of a kind.
 	Kinds meta.RESTMapper
 }
 
@@ -37,7 +39,7 @@ type Reconciler struct{ Options }
 // New returns a reconciler.
 func New(o Options) *Reconciler { return &Reconciler{o} }
 
-// Reconcile says whether one is provisioned.
+// Reconcile updates the status of an UnmanagedCluster.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &infrav1.UnmanagedCluster{}
 	if err := r.Client.Get(ctx, req.NamespacedName, o); err != nil {
@@ -68,7 +70,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return result, nil
 }
 
-// judge says in a status what is so with that Cluster, nil: there is none, and the control plane that it refers to.
+// setStatus computes the status of o from its Cluster, which may be nil, and that Cluster's control
+// plane.
 func judge(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plane contract.Reference) {
 	set := conditions.Setter(&o.Status.Conditions, o.Generation)
 	if contract.IsPaused(o) || cluster != nil && contract.IsPaused(cluster) {
@@ -78,11 +81,11 @@ func judge(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plan
 	set(infrav1.ConditionPaused, metav1.ConditionFalse, infrav1.ReasonNotPaused, "")
 	switch {
 	case cluster == nil:
-		set(infrav1.ConditionReady, metav1.ConditionFalse, infrav1.ReasonWaitingForCluster, "No Cluster owns it: name it in spec.infrastructureRef of one.")
+		set(infrav1.ConditionReady, metav1.ConditionFalse, infrav1.ReasonWaitingForCluster, "No Cluster owns this UnmanagedCluster: reference it in a Cluster's spec.infrastructureRef.")
 	case !contract.Endpoint(cluster).Whole() && !contract.IsExternallyManaged(plane.Object):
-		message := fmt.Sprintf("Cluster %s has no endpoint: make a ClusterEndpoint, or set its spec.controlPlaneEndpoint.", cluster.GetName())
+		message := fmt.Sprintf("Cluster %s has no endpoint: create a ClusterEndpoint, or set the Cluster's spec.controlPlaneEndpoint.", cluster.GetName())
 		if plane.Name != "" {
-			message += fmt.Sprintf(" Or have the status of %s %s say externalManagedControlPlane, if whoever runs it makes the endpoint.", plane.Kind.Kind, plane.Name)
+			message += fmt.Sprintf(" If %s %s provides the endpoint, its controller must set status.externalManagedControlPlane.", plane.Kind.Kind, plane.Name)
 		}
 		set(infrav1.ConditionReady, metav1.ConditionFalse, infrav1.ReasonWaitingForEndpoint, message)
 	default:

@@ -41,7 +41,7 @@ func unmanaged(change ...func(*infrav1.UnmanagedCluster)) *infrav1.UnmanagedClus
 	return o
 }
 
-// plane is a kind of control planes.
+// plane is a fake control plane kind.
 var plane = schema.GroupVersionKind{Group: "controlplane.cluster.x-k8s.io", Version: "v1", Kind: "Plane"}
 
 func planeRef(name string) map[string]any {
@@ -61,7 +61,7 @@ func TestUnmanagedClusters(t *testing.T) {
 		return map[string]any{"controlPlaneEndpoint": map[string]any{"host": "a.example", "port": int64(6443)}}
 	}
 	annotated := func(key string) func(*infrav1.UnmanagedCluster) {
-		return func(o *infrav1.UnmanagedCluster) { o.Annotations = map[string]string{key: "somebody"} }
+		return func(o *infrav1.UnmanagedCluster) { o.Annotations = map[string]string{key: "other"} }
 	}
 	was := func(o *infrav1.UnmanagedCluster) {
 		o.Status.Initialization = &infrav1.Initialization{Provisioned: true}
@@ -70,29 +70,29 @@ func TestUnmanagedClusters(t *testing.T) {
 	paused["paused"] = true
 	of := schema.GroupVersionKind{Group: clusterv1.GroupVersion.Group, Version: "v1beta2", Kind: "Cluster"}
 	for name, c := range map[string]struct {
-		cluster     *unstructured.Unstructured // nil: there is none
+		cluster     *unstructured.Unstructured // Nil if the Cluster does not exist.
 		unmanaged   *infrav1.UnmanagedCluster
 		provisioned bool
-		ready       string // its reason; "": nothing is said
+		ready       string // The expected Ready reason, or empty for no condition.
 		paused      string
 		writes      int
 	}{
-		"the Cluster has an endpoint":      {cluster(at()), unmanaged(), true, infrav1.ReasonReady, "False", 1},
-		"it has none":                      {cluster(map[string]any{}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
-		"it has half of one":               {cluster(map[string]any{"controlPlaneEndpoint": map[string]any{"host": "a.example"}}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
-		"its control plane makes one":      {cluster(map[string]any{"controlPlaneRef": planeRef("run-by-others")}), unmanaged(), true, infrav1.ReasonReady, "False", 1},
-		"its control plane needs one":      {cluster(map[string]any{"controlPlaneRef": planeRef("of-machines")}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
-		"its control plane isn't there":    {cluster(map[string]any{"controlPlaneRef": planeRef("to-come")}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
-		"it has none any more":             {cluster(map[string]any{}), unmanaged(was), true, infrav1.ReasonWaitingForEndpoint, "False", 1},
-		"there is no Cluster":              {nil, unmanaged(), false, infrav1.ReasonWaitingForCluster, "False", 1},
-		"nobody owns it":                   {cluster(at()), unmanaged(func(o *infrav1.UnmanagedCluster) { o.OwnerReferences = nil }), false, infrav1.ReasonWaitingForCluster, "False", 1},
-		"a Cluster of the name owned it":   {cluster(at()), unmanaged(func(o *infrav1.UnmanagedCluster) { o.OwnerReferences[0].UID = "another" }), false, infrav1.ReasonWaitingForCluster, "False", 1},
-		"the Cluster is paused":            {cluster(paused), unmanaged(), false, "", "True", 1},
-		"the Cluster is paused, annotated": {cluster(at(), clusterv1.PausedAnnotation), unmanaged(), false, "", "True", 1},
-		"it is paused":                     {cluster(at()), unmanaged(annotated(clusterv1.PausedAnnotation)), false, "", "True", 1},
-		"the Cluster moves":                {cluster(at(), clusterv1.MoveAnnotation), unmanaged(), false, "", "", 0},
-		"it moves":                         {cluster(at()), unmanaged(annotated(clusterv1.MoveAnnotation)), false, "", "", 0},
-		"somebody else manages it":         {cluster(at()), unmanaged(annotated(ManagedBy)), false, "", "", 0},
+		"the Cluster has an endpoint":         {cluster(at()), unmanaged(), true, infrav1.ReasonReady, "False", 1},
+		"no endpoint":                         {cluster(map[string]any{}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
+		"incomplete endpoint":                 {cluster(map[string]any{"controlPlaneEndpoint": map[string]any{"host": "a.example"}}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
+		"externally managed control plane":    {cluster(map[string]any{"controlPlaneRef": planeRef("run-by-others")}), unmanaged(), true, infrav1.ReasonReady, "False", 1},
+		"Machine-based control plane":         {cluster(map[string]any{"controlPlaneRef": planeRef("of-machines")}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
+		"control plane not found":             {cluster(map[string]any{"controlPlaneRef": planeRef("to-come")}), unmanaged(), false, infrav1.ReasonWaitingForEndpoint, "False", 1},
+		"endpoint removed after provisioning": {cluster(map[string]any{}), unmanaged(was), true, infrav1.ReasonWaitingForEndpoint, "False", 1},
+		"Cluster not found":                   {nil, unmanaged(), false, infrav1.ReasonWaitingForCluster, "False", 1},
+		"no owner":                            {cluster(at()), unmanaged(func(o *infrav1.UnmanagedCluster) { o.OwnerReferences = nil }), false, infrav1.ReasonWaitingForCluster, "False", 1},
+		"Cluster recreated":                   {cluster(at()), unmanaged(func(o *infrav1.UnmanagedCluster) { o.OwnerReferences[0].UID = "another" }), false, infrav1.ReasonWaitingForCluster, "False", 1},
+		"the Cluster is paused":               {cluster(paused), unmanaged(), false, "", "True", 1},
+		"Cluster paused by annotation":        {cluster(at(), clusterv1.PausedAnnotation), unmanaged(), false, "", "True", 1},
+		"UnmanagedCluster paused":             {cluster(at()), unmanaged(annotated(clusterv1.PausedAnnotation)), false, "", "True", 1},
+		"Cluster being moved":                 {cluster(at(), clusterv1.MoveAnnotation), unmanaged(), false, "", "", 0},
+		"UnmanagedCluster being moved":        {cluster(at()), unmanaged(annotated(clusterv1.MoveAnnotation)), false, "", "", 0},
+		"managed-by annotation":               {cluster(at()), unmanaged(annotated(ManagedBy)), false, "", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			scheme, kinds, writes := runtime.NewScheme(), meta.NewDefaultRESTMapper([]schema.GroupVersion{plane.GroupVersion()}), 0
@@ -114,7 +114,7 @@ func TestUnmanagedClusters(t *testing.T) {
 				},
 			}).Build()
 			r := New(Options{Client: hub, Reader: hub, Kinds: kinds})
-			for range 3 { // at rest nothing is written
+			for range 3 { // Repeated reconciles must not write again.
 				if result, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKeyFromObject(c.unmanaged)}); err != nil || (result.RequeueAfter > 0) != (c.cluster != nil && c.cluster.Object["spec"].(map[string]any)["controlPlaneRef"] != nil && !c.provisioned) {
 					t.Fatal(result, err)
 				}

@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// heard are the events about Clusters.
+// eventLog records event reasons. It also records messages without a final period, to fail the
+// test.
 type heard []string
 
 func (h *heard) Event(_ *unstructured.Unstructured, _, reason, message string) {
@@ -24,7 +25,6 @@ func (h *heard) Event(_ *unstructured.Unstructured, _, reason, message string) {
 	}
 }
 
-// One annotation of a Cluster makes the LoadBalancer of its control plane.
 func TestTheAnnotationMakesALoadBalancer(t *testing.T) {
 	asks := func(class string, more ...string) func(*unstructured.Unstructured) {
 		return func(c *unstructured.Unstructured) {
@@ -42,30 +42,30 @@ func TestTheAnnotationMakesALoadBalancer(t *testing.T) {
 	mirror.Annotations = map[string]string{clusterv1.GeneratedFromAnnotation: "LoadBalancer", clusterv1.GeneratedForAnnotation: "cluster-uid"}
 	for name, c := range map[string]struct {
 		objects []client.Object
-		want    string // name, class, port→target, endpoint, addresses
+		want    string // Formatted as name, class, port→targetPort, endpoint and addresses.
 		events  string
 	}{
-		"it is made":             {[]client.Object{clusterWith("", 0, asks("edge"))}, "my-cluster-api edge 6443→6443 none []", EventMade},
-		"under its name":         {[]client.Object{clusterWith("", 0, asks("edge", lifecycle.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventMade},
-		"with the endpoint":      {[]client.Object{clusterWith("api.example.com", 443, asks("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventMade},
-		"with the server's port": {[]client.Object{clusterWith("", 0, asks("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventMade},
-		"at an address of another's": {
+		"default name":           {[]client.Object{clusterWith("", 0, asks("edge"))}, "my-cluster-api edge 6443→6443 none []", EventMade},
+		"custom name":            {[]client.Object{clusterWith("", 0, asks("edge", lifecycle.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventMade},
+		"existing endpoint":      {[]client.Object{clusterWith("api.example.com", 443, asks("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventMade},
+		"custom API server port": {[]client.Object{clusterWith("", 0, asks("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventMade},
+		"address from another source is not requested": {
 			[]client.Object{clusterWith("192.0.2.9", 6443, asks("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 []", EventMade,
 		},
-		"again, where it was": {
+		"previous address is requested again": {
 			[]client.Object{clusterWith("192.0.2.9", 6443, asks("edge")), mirror}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventMade,
 		},
-		"not while paused": {[]client.Object{clusterWith("", 0, asks("edge", clusterv1.PausedAnnotation, ""))}, "", ""},
-		"not in a Tenant's namespace": {
+		"paused Cluster": {[]client.Object{clusterWith("", 0, asks("edge", clusterv1.PausedAnnotation, ""))}, "", ""},
+		"Tenant namespace": {
 			[]client.Object{clusterWith("", 0, asks("edge")), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: key.Namespace}}}, "", EventNotMade,
 		},
-		"not twice": {
+		"already exists": {
 			[]client.Object{clusterWith("", 0, asks("edge")), balancer("my-cluster-api")}, "my-cluster-api edge 53→0 none []", "",
 		},
-		"not over one of another class": {
+		"exists with another class": {
 			[]client.Object{clusterWith("", 0, asks("other")), balancer("my-cluster-api")}, "my-cluster-api edge 53→0 none []", EventOtherClass,
 		},
-		"not over another Cluster's": {
+		"exists for another Cluster": {
 			[]client.Object{clusterWith("", 0, asks("edge")), balancer("my-cluster-api", func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" })},
 			"my-cluster-api edge 53→0 none []", EventNotMade,
 		},
@@ -88,14 +88,14 @@ func TestTheAnnotationMakesALoadBalancer(t *testing.T) {
 				}
 				got += fmt.Sprintf("%s %s %d→%d %s %v", l.Name, l.Spec.ClassName, l.Spec.Ports[0].Port, l.Spec.Ports[0].TargetPort, host, l.Spec.Addresses)
 				if o := l.OwnerReferences; c.events == EventMade && (len(o) != 1 || o[0].UID != "cluster-uid" || l.Spec.Role != clusterv1.RoleControlPlane || l.Spec.ClusterName != key.Name) {
-					t.Errorf("it is %+v", l)
+					t.Errorf("wrong owner, role or cluster name: %+v", l)
 				}
 			}
 			if got != c.want {
-				t.Errorf("there is %q, not %q", got, c.want)
+				t.Errorf("LoadBalancers = %q, want %q", got, c.want)
 			}
 			if said := strings.Join(events, " "); said != c.events {
-				t.Errorf("events %q, not %q", said, c.events)
+				t.Errorf("events = %q, want %q", said, c.events)
 			}
 		})
 	}

@@ -12,15 +12,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// lookAgain is when an InfraCluster that is to be told, and can't be yet, or what an endpoint is in use by is looked at again.
+// pollInterval is the requeue delay while waiting for unwatched objects: an InfraCluster, or the
+// kubeconfig Secret and Machines that block an endpoint change.
 const lookAgain = 15 * time.Second
 
-// askAgain is when a hub elsewhere is asked again that wasn't sure of a LoadBalancer. What it says is written here, too, most often
-// before.
+// hubRetryInterval is the requeue delay after a remote hub could not confirm a LoadBalancer's
+// status. A status update from the hub usually triggers a reconcile sooner.
 const askAgain = 5 * time.Second
 
-// judgeTold says whether the InfraCluster of a Cluster that has the endpoint now is told it, and when to look again; nil:
-// it need not be.
+// infraSyncedCondition returns the InfraClusterSynced condition and a requeue delay. The condition
+// is nil if there is no endpoint yet or the InfraCluster's kind does not need it.
 func (r *Reconciler) judgeTold(infra contract.Reference, now rules.HostPort, p rules.Plan) (*metav1.Condition, time.Duration) {
 	push := rules.PushFor(infra.Kind.Group, infra.Kind.Kind)
 	if !now.Whole() || push.Policy != rules.Tell && push.Policy != rules.Competes {
@@ -32,17 +33,17 @@ func (r *Reconciler) judgeTold(infra contract.Reference, now rules.HostPort, p r
 	})
 	switch {
 	case infra.Object == nil:
-		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("%s %s is to be told, and isn't there, or %s may not read it: create it, or apply %s.", infra.Kind.Kind, infra.Name, r.Who.Name, r.Who.Rights)
+		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s because it does not exist or %s lacks permission to read it: create it, or apply %s.", infra.Kind.Kind, infra.Name, r.Who.Name, r.Who.Rights)
 	case at >= 0:
 		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
 		if push.Policy == rules.Competes {
-			return out, 0 // that won't change
+			return out, 0 // This kind always manages its own endpoint, so polling is pointless.
 		}
 	case contract.Endpoint(infra.Object).Same(now):
 		out.Status, out.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
 		return out, 0
 	default:
-		out.Reason, out.Message = clusterv1.ReasonPending, fmt.Sprintf("%s %s is paused, or is told in a moment.", infra.Kind.Kind, infra.Name)
+		out.Reason, out.Message = clusterv1.ReasonPending, fmt.Sprintf("Waiting to set the endpoint of %s %s. If this persists, check whether it is paused.", infra.Kind.Kind, infra.Name)
 	}
 	return out, lookAgain
 }

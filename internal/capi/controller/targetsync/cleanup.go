@@ -28,18 +28,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// letGo lifts the hooks of a LoadBalancer that is being deleted, or whose targets are neither Machines nor Nodes any more, takes off what
-// they say of it, and away what was made for it; then its finalizer. What moves to another hub keeps all: there it goes on.
+// finalize cleans up after a LoadBalancer that is being deleted or no longer targets Machines or
+// Nodes. It removes the hooks, annotations and TargetGroups, and then the finalizer. During
+// clusterctl move it skips the cleanup, because the destination cluster takes over.
 func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (reconcile.Result, error) {
 	of := client.ObjectKeyFromObject(l)
 	next := l.DeepCopy()
 	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsFollowed)
 	again := reconcile.Result{}
 	if !contract.IsMoving(l) {
-		by, _ := r.observer(l, class, nil) // where it is not known who, every proxy
+		by, _ := r.observer(l, class, nil) // If the backend is unknown, all proxies are consulted.
 		left, err := r.clear(ctx, of, translate.KindOf(l), by)
 		if apierrors.IsForbidden(err) {
-			left, err = fmt.Sprintf("%s may not write what is to be taken away: apply %s (%v)", r.who().Name, r.rights(translate.KindOf(l)), err), nil
+			left, err = fmt.Sprintf("%s lacks permission to update or delete them: apply %s (%v)", r.who().Name, r.rights(translate.KindOf(l)), err), nil
 		}
 		if err != nil {
 			return reconcile.Result{}, err
@@ -47,7 +48,7 @@ func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class
 		if left != "" {
 			again.RequeueAfter = lookAgain
 			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionTargetsFollowed, metav1.ConditionFalse, clusterv1.ReasonStandsStill,
-				diag.Sentence(fmt.Sprintf("what %s wrote can't be taken off yet: %s", r.who().Name, left)))
+				diag.Sentence(fmt.Sprintf("%s cannot remove this LoadBalancer's annotations and TargetGroups yet: %s", r.who().Name, left)))
 		}
 	}
 	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil || again.RequeueAfter > 0 {
@@ -57,7 +58,8 @@ func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class
 	return again, kube.LetGo(ctx, r.Client, next, clusterv1.MembersFinalizer)
 }
 
-// vanished is for a LoadBalancer that is gone, and may not have let go: a hook must wedge no Machine.
+// cleanupMissing cleans up after a LoadBalancer that was deleted without being finalized, so that
+// its hooks do not block Machine deletion forever.
 func (r *Reconciler) vanished(ctx context.Context, of types.NamespacedName) error {
 	r.forget(of)
 	has, err := r.traces(ctx, of, "")
@@ -73,7 +75,7 @@ func (r *Reconciler) vanished(ctx context.Context, of types.NamespacedName) erro
 		return nil
 	}
 	if err := r.Reader.Get(ctx, of, &clusterv1.LoadBalancer{}); !apierrors.IsNotFound(err) {
-		return err // it is there: the cache lags, and wakes it
+		return err // If the LoadBalancer exists, the cache is stale and its update will trigger a reconcile.
 	}
 	left := ""
 	if why := r.mute(); why != "" && r.fresh(of) {
@@ -83,24 +85,26 @@ func (r *Reconciler) vanished(ctx context.Context, of types.NamespacedName) erro
 		left, err = r.clear(ctx, of, "", by)
 	}
 	if err == nil && left != "" {
-		r.Logger.Info("what is left of a LoadBalancer that is gone stays for now", "loadbalancer", of.String(), "why", left)
+		r.Logger.Info("postponing cleanup for deleted LoadBalancer", "loadbalancer", of.String(), "reason", left)
 		r.Queue.AddAfter(of.Namespace, of.Name, lookAgain)
 	}
 	return err
 }
 
-// mute says why nobody has yet been heard who would know of a LoadBalancer that is missing; "": somebody was.
+// possibleRestoreReason returns why a missing LoadBalancer might still be restored from a backup,
+// or "".
 func (r *Reconciler) mute() string {
 	if r.Elsewhere != nil {
-		return "it is missing, and this cluster may be being restored"
+		return "the LoadBalancer is missing, but a restore of this cluster may be in progress"
 	}
 	if t := ack.JudgeTrouble(r.Fleet.All()); t.Mute {
-		return "no proxy has said anything yet, as where this hub is being restored"
+		return "no proxy has reported yet, so a restore of the hub may be in progress"
 	}
 	return ""
 }
 
-// fresh says that a LoadBalancer was first missed less than DefaultMaxWait ago: a restore may yet bring it.
+// recentlyMissing reports whether the LoadBalancer was first found missing less than DefaultMaxWait
+// ago. The first call starts the timer.
 func (r *Reconciler) fresh(of types.NamespacedName) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,7 +115,8 @@ func (r *Reconciler) fresh(of types.NamespacedName) bool {
 	return now.Sub(r.missed[of]) < machines.DefaultMaxWait
 }
 
-// traces are the kinds of whose objects the cache shows one that speaks of a LoadBalancer. One of them isn't looked at; "": all are.
+// annotatedKinds returns the kinds, other than except, that have a cached object with a hook or
+// state annotation for the LoadBalancer.
 func (r *Reconciler) traces(ctx context.Context, of types.NamespacedName, but rules.Kind) (out []rules.Kind, _ error) {
 	for _, kind := range rules.Kinds() {
 		if kind == but || r.watched(kind).Empty() {
@@ -133,8 +138,9 @@ func traced(kind rules.Kind, of types.NamespacedName, o object) bool {
 	return kind.Hooked(o.Annotations, key) || kind.StateIn(o.Annotations, key) != ""
 }
 
-// clear takes all that is a LoadBalancer's off the objects that its targets are made from, or were, then its TargetGroups, and says what
-// it had to leave as it is; "": nothing. kind is theirs as far as the LoadBalancer says; "": it doesn't.
+// cleanup removes a LoadBalancer's annotations from Machines and Nodes and then deletes its
+// TargetGroups. kind is its target kind, or empty if unknown. The result explains why the cleanup
+// is incomplete, or is empty.
 func (r *Reconciler) clear(ctx context.Context, of types.NamespacedName, kind rules.Kind, by backend.TargetObserver) (string, error) {
 	if why := by.State().CleanupBlocked; why != "" {
 		return why, nil
@@ -151,7 +157,7 @@ func (r *Reconciler) clear(ctx context.Context, of types.NamespacedName, kind ru
 		kinds = append(kinds, rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]))
 	}
 	if kind == "" && len(kinds) == 0 {
-		kind = rules.Machines // which a hook must not wedge
+		kind = rules.Machines // Check Machines anyway, because a leftover hook would block their deletion.
 	}
 	for _, k := range rules.Kinds() {
 		if k != kind && !slices.Contains(kinds, k) {
@@ -169,8 +175,9 @@ func (r *Reconciler) clear(ctx context.Context, of types.NamespacedName, kind ru
 	return "", nil
 }
 
-// shed takes what is a LoadBalancer's off the objects of another kind than its targets are of now, each once its target stands in no
-// TargetGroup any more, as a view has them that was read from the API server. A Machine that is being deleted while its target serves on isn't held for longer than the last active one would be.
+// cleanupPreviousKinds removes the LoadBalancer's annotations from objects of a previous target
+// kind once they have left the TargetGroups. A deleted Machine that is still serving is released
+// after half of MaxWait, like the last active target. v must come from uncached reads.
 func (r *Reconciler) shed(ctx context.Context, v *view, kinds []rules.Kind) error {
 	if v.Shared.Frozen != "" {
 		return nil
@@ -189,7 +196,8 @@ func (r *Reconciler) shed(ctx context.Context, v *view, kinds []rules.Kind) erro
 	return errors.Join(failed...)
 }
 
-// strip takes what is a LoadBalancer's off all of a kind but those that are kept. It says what it had to leave as it is; "": nothing.
+// removeAnnotations removes a LoadBalancer's annotations from all objects of a kind, except those
+// for which keep returns true. The result explains why any had to be skipped, or is empty.
 func (r *Reconciler) strip(ctx context.Context, of types.NamespacedName, kind rules.Kind, keep func(object) bool) (string, error) {
 	if r.watched(kind).Empty() {
 		if kind == rules.Machines {
@@ -197,16 +205,16 @@ func (r *Reconciler) strip(ctx context.Context, of types.NamespacedName, kind ru
 			case err != nil:
 				return "", err
 			case served.Empty():
-				return "", nil // there is none
+				return "", nil // Without the CRD there are no Machines.
 			}
 		}
-		return fmt.Sprintf("%s may not read %ss: apply %s", r.who().Name, kind, r.rights(kind)), nil
+		return fmt.Sprintf("%s lacks permission to read %ss: apply %s", r.who().Name, kind, r.rights(kind)), nil
 	}
 	objects, err := r.list(ctx, r.Reader, kind, of.Namespace)
 	if err != nil {
 		return "", err
 	}
-	clusters := map[string]clusterendpoint.Cluster{"": {}} // a Machine that lost its label is none's
+	clusters := map[string]clusterendpoint.Cluster{"": {}} // A Machine without the cluster name label has no Cluster.
 	var still []string
 	var failed []error
 	for i := range objects {
@@ -225,16 +233,17 @@ func (r *Reconciler) strip(ctx context.Context, of types.NamespacedName, kind ru
 			failed = append(failed, err)
 			continue
 		}
-		r.Logger.Info("let go", "loadbalancer", of.String(), "kind", string(kind), "name", m.Name)
+		r.Logger.Info("removed LoadBalancer annotations from target", "loadbalancer", of.String(), "kind", string(kind), "name", m.Name)
 	}
 	slices.Sort(still)
 	if len(failed) > 0 {
-		return "", failed[0] // one by one: it may be a conflict, or a right that is missing
+		return "", failed[0] // Return one error so that callers can test for Conflict or Forbidden.
 	}
 	return diag.List(still, 3), nil
 }
 
-// standing says why nobody may write an object now; "": one may. What was found of Clusters is remembered.
+// pauseReason returns why an object must not be modified now, or "". It caches Cluster lookups in
+// found.
 func (r *Reconciler) standing(ctx context.Context, namespace string, kind rules.Kind, m *object, found map[string]clusterendpoint.Cluster) (string, error) {
 	if kind == rules.Nodes {
 		return "", nil

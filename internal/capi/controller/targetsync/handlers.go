@@ -23,7 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// fleetChanged wakes those whose members proxies spoke of, who wait for a word, or of whose proxies another one lives now.
+// onProxyChange enqueues LoadBalancers whose targets have new reports, that are waiting for a
+// proxy, or whose set of live proxies has changed.
 func (r *Reconciler) fleetChanged(c proxytracker.Change) {
 	for g := range c.TargetGroups {
 		if name, _, ok := machines.GroupOf(g.Name); ok {
@@ -44,7 +45,7 @@ func (r *Reconciler) fleetChanged(c proxytracker.Change) {
 	}
 }
 
-// alive tells who of a pool's proxies counts, and how.
+// proxyFingerprint encodes the names and liveness of proxies for change detection.
 func alive(proxies []*ack.Proxy) string {
 	var out strings.Builder
 	for _, p := range proxies {
@@ -53,17 +54,19 @@ func alive(proxies []*ack.Proxy) string {
 	return out.String()
 }
 
-// Concerns says that a LoadBalancer's targets are Machines or Nodes, or were.
+// Manages reports whether a LoadBalancer targets Machines or Nodes, or still has this controller's
+// finalizer.
 func Concerns(l *clusterv1.LoadBalancer) bool {
 	return translate.KindOf(l) != "" || controllerutil.ContainsFinalizer(l, clusterv1.MembersFinalizer)
 }
 
-// OfMachine names the LoadBalancers that a Machine may be a target of, and those that it names, be they there or not.
+// MapMachine returns requests for the LoadBalancers that may select a Machine and for those in its
+// annotations, even if they no longer exist.
 func (r *Reconciler) OfMachine(ctx context.Context, o client.Object) []reconcile.Request {
 	return append(r.inCluster(ctx, o.GetNamespace(), o.GetLabels()[rules.ClusterNameLabel]), named(rules.Machines, o)...)
 }
 
-// OfNode names the LoadBalancers that select a Node, and those that it names, likewise.
+// MapNode returns requests for the LoadBalancers that select a Node or appear in its annotations.
 func (r *Reconciler) OfNode(ctx context.Context, o client.Object) []reconcile.Request {
 	return append(r.those(ctx, "", func(l *clusterv1.LoadBalancer) bool {
 		if translate.KindOf(l) != rules.Nodes {
@@ -74,7 +77,7 @@ func (r *Reconciler) OfNode(ctx context.Context, o client.Object) []reconcile.Re
 	}), named(rules.Nodes, o)...)
 }
 
-// named are the LoadBalancers that an object's annotations speak of.
+// annotationRequests returns requests for the LoadBalancers in an object's annotations.
 func named(kind rules.Kind, o client.Object) []reconcile.Request {
 	var out []reconcile.Request
 	for _, key := range kind.Named(o.GetAnnotations()) {
@@ -85,14 +88,14 @@ func named(kind rules.Kind, o client.Object) []reconcile.Request {
 	return out
 }
 
-// OfInterest lets through what changes a Node's part in a Plan: its status is written all the time.
+// NodeChanged filters out Node updates that cannot affect targets, such as heartbeats.
 var OfInterest = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*corev1.Node)
 	after, ok2 := e.ObjectNew.(*corev1.Node)
 	return !ok || !ok2 || !reflect.DeepEqual(machines.ReadNode(before), machines.ReadNode(after))
 }}
 
-// OfCluster names the LoadBalancers of a Cluster's Machines.
+// MapCluster returns requests for the LoadBalancers that may select a Cluster's Machines.
 func (r *Reconciler) OfCluster(ctx context.Context, o client.Object) []reconcile.Request {
 	return r.inCluster(ctx, o.GetNamespace(), o.GetName())
 }
@@ -104,11 +107,12 @@ func (r *Reconciler) inCluster(ctx context.Context, namespace, cluster string) [
 	})
 }
 
-// those names the LoadBalancers of a namespace, or of all where that is "", that match.
+// matchingRequests returns requests for the matching LoadBalancers. An empty namespace means all
+// namespaces.
 func (r *Reconciler) those(ctx context.Context, namespace string, match func(*clusterv1.LoadBalancer) bool) []reconcile.Request {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
-		r.Logger.Error("loadbalancers can't be listed", "namespace", namespace, "err", err)
+		r.Logger.Error("failed to list LoadBalancers", "namespace", namespace, "err", err)
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
@@ -119,7 +123,8 @@ func (r *Reconciler) those(ctx context.Context, namespace string, match func(*cl
 	return out
 }
 
-// OfGroup names the LoadBalancer that a TargetGroup was generated for, or is said to be.
+// MapTargetGroup returns a request for the LoadBalancer that a TargetGroup's label or name refers
+// to.
 func OfGroup(_ context.Context, o client.Object) []reconcile.Request {
 	if name := o.GetLabels()[v1alpha1.LabelFor]; name != "" {
 		return []reconcile.Request{request(o.GetNamespace(), name)}
@@ -134,7 +139,7 @@ func request(namespace, name string) reconcile.Request {
 	return reconcile.Request{NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 }
 
-// All wakes all LoadBalancers of Machines and Nodes, and those that were.
+// EnqueueAll enqueues every LoadBalancer that this controller manages.
 func (r *Reconciler) All(ctx context.Context) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {

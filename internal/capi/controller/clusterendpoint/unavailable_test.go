@@ -13,7 +13,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// Where nobody may look after Clusters' endpoints each LoadBalancer that would publish one says so, once, and what was published stays.
 func TestWhereNobodyLooksTheLoadBalancerSaysSo(t *testing.T) {
 	says := func(status metav1.ConditionStatus, reason string) func(*clusterv1.LoadBalancer) {
 		return func(l *clusterv1.LoadBalancer) {
@@ -25,13 +24,13 @@ func TestWhereNobodyLooksTheLoadBalancerSaysSo(t *testing.T) {
 		l    *clusterv1.LoadBalancer
 		want string
 	}{
-		"of a control plane":          {balancer(frontName, plane, served), "Unknown Forbidden"},
-		"named by its Cluster":        {balancer(frontName, served), "Unknown Forbidden"},
-		"that waited":                 {balancer(frontName, plane, says(metav1.ConditionFalse, clusterv1.ReasonPending)), "Unknown Forbidden"},
-		"that is published":           {balancer(frontName, plane, says(metav1.ConditionTrue, clusterv1.ReasonPublished)), "True Published"},
-		"of workers":                  {balancer(frontName, role(clusterv1.RoleWorkload)), ""},
-		"of workers by now":           {balancer(frontName, role(clusterv1.RoleWorkload), says(metav1.ConditionUnknown, clusterv1.ReasonForbidden)), ""},
-		"of no role, named by nobody": {balancer("workers"), ""},
+		"control plane role":       {balancer(frontName, plane, served), "Unknown Forbidden"},
+		"named by its Cluster":     {balancer(frontName, served), "Unknown Forbidden"},
+		"previously pending":       {balancer(frontName, plane, says(metav1.ConditionFalse, clusterv1.ReasonPending)), "Unknown Forbidden"},
+		"already published":        {balancer(frontName, plane, says(metav1.ConditionTrue, clusterv1.ReasonPublished)), "True Published"},
+		"workload role":            {balancer(frontName, role(clusterv1.RoleWorkload)), ""},
+		"role changed to workload": {balancer(frontName, role(clusterv1.RoleWorkload), says(metav1.ConditionUnknown, clusterv1.ReasonForbidden)), ""},
+		"no role and not selected": {balancer("workers"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			writes := 0
@@ -52,20 +51,19 @@ func TestWhereNobodyLooksTheLoadBalancerSaysSo(t *testing.T) {
 			if said := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); said != nil {
 				got = string(said.Status) + " " + said.Reason
 				if said.Reason == clusterv1.ReasonForbidden && said.Message != "Apply it." {
-					t.Errorf("it says %q", said.Message)
+					t.Errorf("unexpected message %q", said.Message)
 				}
 			}
 			if got != c.want || writes > 1 {
-				t.Errorf("it says %q after %d writes, not %q", got, writes, c.want)
+				t.Errorf("got condition %q after %d writes, want %q after at most one", got, writes, c.want)
 			}
 			if p := translate.Unpublished(l); p != nil {
-				t.Errorf("it isn't ready for it: %+v", p)
+				t.Errorf("the condition blocks readiness: %+v", p)
 			}
 		})
 	}
 }
 
-// With the rights the condition is what came of its endpoint.
 func TestOnceSomebodyLooksItIsSaid(t *testing.T) {
 	r, here := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName, served))
 	if err := r.Untended(t.Context(), clusterv1.ReasonForbidden, "Apply it."); err != nil {

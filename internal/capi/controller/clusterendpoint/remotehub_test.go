@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// hubSays is a hub elsewhere, and what it isn't sure of.
+// fakeHub is a RemoteHub that returns a fixed result and counts calls.
 type hubSays struct {
 	why   string
 	asked int
@@ -22,13 +22,14 @@ func (h *hubSays) Unsure(context.Context, *clusterv1.LoadBalancer) string {
 	return h.why
 }
 
-// Of a hub elsewhere nobody is told what its status here said once; what a Cluster has stays, and is restored, without a word of the hub.
+// A new endpoint is only published after the remote hub confirms it. Restoring a Cluster's previous
+// endpoint does not need the hub.
 func TestAnotherClustersHubIsAsked(t *testing.T) {
 	r, here := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName, served))
-	says := &hubSays{why: "it is away"}
+	says := &hubSays{why: "the hub is unreachable"}
 	r.Elsewhere = says
 	if again := rest(t, r).RequeueAfter; again != askAgain {
-		t.Errorf("it is asked again after %s", again)
+		t.Errorf("RequeueAfter = %s, want the hub retry interval", again)
 	}
 	if got := shows(t, here)[0]; got != "Cluster -" {
 		t.Error(got)
@@ -37,7 +38,7 @@ func TestAnotherClustersHubIsAsked(t *testing.T) {
 	if err := here.Get(t.Context(), client.ObjectKey{Namespace: key.Namespace, Name: frontName}, l); err != nil {
 		t.Fatal(err)
 	}
-	if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "it is away") {
+	if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "the hub is unreachable") {
 		t.Errorf("%+v", c)
 	}
 	says.why = ""
@@ -45,7 +46,7 @@ func TestAnotherClustersHubIsAsked(t *testing.T) {
 	if got := shows(t, here)[0]; got != "Cluster 192.0.2.7:6443" {
 		t.Error(got)
 	}
-	says.why, says.asked = "it is another one", 0
+	says.why, says.asked = "the hub was replaced", 0
 	c := clusterWith("", 0)
 	if err := here.Get(t.Context(), key, c); err != nil {
 		t.Fatal(err)
@@ -56,6 +57,6 @@ func TestAnotherClustersHubIsAsked(t *testing.T) {
 	}
 	rest(t, r)
 	if got := shows(t, here)[0]; got != "Cluster 192.0.2.7:6443" || says.asked > 0 {
-		t.Errorf("%s, asked %d times", got, says.asked)
+		t.Errorf("got %s after %d hub queries, want the restored endpoint and no queries", got, says.asked)
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// owner is what owns a ClusterEndpoint that is generated: what its endpoint came from, or else the Cluster.
+// generatedOwner returns the owner for a generated ClusterEndpoint: the object that provided the
+// endpoint, or else the Cluster.
 func owner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, f *fronts) metav1.OwnerReference {
 	switch {
 	case from == rules.FromInfraCluster && infra.Object != nil:
@@ -28,9 +29,9 @@ func owner(from rules.Source, c *unstructured.Unstructured, infra, control contr
 	return ownedBy(c)
 }
 
-// forget deletes what mirrors another Cluster of this one's name, one that was deleted before: its endpoint is dead, and
-// garbage collection may come later. What mirrors the endpoint that this one has, as where it was restored with another UID, or
-// doesn't say whose it is, is this one's. It returns the others.
+// pruneStale deletes ClusterEndpoints that were generated for an earlier Cluster with the same name
+// and have not been garbage collected yet. One that matches the Cluster's current endpoint is
+// adopted instead, because restoring a Cluster changes its UID. It returns the remaining ones.
 func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, f *fronts, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	for i := range all {
@@ -54,13 +55,14 @@ func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, i
 	return out, nil
 }
 
-// take makes a generated one this Cluster's and its owner's, if it is still as it was read. Where its endpoint came from stays.
+// adopt assigns a generated ClusterEndpoint to Cluster c and to owner. It keeps the annotation that
+// records the endpoint's source.
 func (r *Reconciler) take(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, e *clusterv1.ClusterEndpoint) error {
 	old := e.DeepCopy()
 	e.Annotations[clusterv1.GeneratedForAnnotation] = string(c.GetUID())
 	e.OwnerReferences = []metav1.OwnerReference{owner}
 	if err := r.Client.Patch(ctx, e, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
-		return fmt.Errorf("noting Cluster %s on the generated ClusterEndpoint %s/%s: %w", c.GetName(), e.Namespace, e.Name, err)
+		return fmt.Errorf("assigning Cluster %s to the generated ClusterEndpoint %s/%s: %w", c.GetName(), e.Namespace, e.Name, err)
 	}
 	return nil
 }
@@ -69,7 +71,7 @@ func ownedBy(o *unstructured.Unstructured) metav1.OwnerReference {
 	return metav1.OwnerReference{APIVersion: o.GetAPIVersion(), Kind: o.GetKind(), Name: o.GetName(), UID: o.GetUID()}
 }
 
-// remove deletes a generated one, if it is still as it was read.
+// deleteGenerated deletes a generated ClusterEndpoint unless it has changed since it was read.
 func (r *Reconciler) remove(ctx context.Context, e *clusterv1.ClusterEndpoint) error {
 	if err := r.Client.Delete(ctx, e, client.Preconditions{UID: &e.UID, ResourceVersion: &e.ResourceVersion}); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting the generated ClusterEndpoint %s/%s: %w", e.Namespace, e.Name, err)
@@ -77,7 +79,8 @@ func (r *Reconciler) remove(ctx context.Context, e *clusterv1.ClusterEndpoint) e
 	return nil
 }
 
-// mirror keeps the generated ClusterEndpoint as it is to be, and returns all that there are then.
+// syncGenerated creates, updates or deletes the generated ClusterEndpoint according to plan. It
+// returns the Cluster's resulting ClusterEndpoints.
 func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, all []clusterv1.ClusterEndpoint, plan rules.Plan) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	found := false
@@ -98,7 +101,7 @@ func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, o
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = plan.Generated.Host, plan.Generated.Port, nil
 		owned := slices.ContainsFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == owner.UID })
 		if plan.Generated.Source == rules.FromLoadBalancer && plan.Waits == "" && !owned {
-			e.OwnerReferences = []metav1.OwnerReference{owner} // a LoadBalancer that is deleted doesn't take it along
+			e.OwnerReferences = []metav1.OwnerReference{owner} // Deleting the previous LoadBalancer must not garbage collect it.
 		}
 		if !equality.Semantic.DeepEqual(old, e) {
 			if err := r.Client.Patch(ctx, e, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
@@ -120,7 +123,8 @@ func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, o
 	return append(out, *e), nil
 }
 
-// generated is a new one, of the Cluster's name unless another Cluster's ClusterEndpoint has that, or one that somebody made.
+// newGenerated builds a generated ClusterEndpoint that is named after the Cluster. It adds a suffix
+// if a user's or another Cluster's ClusterEndpoint has that name.
 func (r *Reconciler) generated(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, g rules.Generated) (*clusterv1.ClusterEndpoint, error) {
 	e := &clusterv1.ClusterEndpoint{
 		ObjectMeta: metav1.ObjectMeta{

@@ -9,21 +9,22 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Cluster is what those who follow its Machines ask about it.
+// ClusterInfo is the state of a Cluster that the targetsync controller needs.
 type Cluster struct {
-	// Found: it exists.
 	Found bool
-	// Still is why nothing of it is to be written or to move now; "": it may. One that is being deleted may.
+	// PauseReason explains why the Cluster's objects must not be changed now, or is empty. Deleting a
+	// Cluster does not pause it.
 	Still string
-	// Leaving: it, or its control plane object, is being deleted.
+	// Deleting is true if the Cluster or its control plane object is being deleted.
 	Leaving bool
-	// Unread is why its control plane object can't be read, which counts as not being deleted meanwhile; nil: it was, or it has none.
+	// ControlPlaneErr is the error from reading the control plane object, if any. An unreadable
+	// object is treated as not being deleted.
 	Unread error
-	// Named is the LoadBalancer that it calls its control plane's; "": none.
+	// LoadBalancerName is the control plane LoadBalancer that the annotations select, if any.
 	Named string
 }
 
-// Look reads a Cluster, and its control plane object where that may be read, from the API server itself.
+// GetClusterInfo reads a Cluster and its control plane object directly from the API server.
 func (r *Reconciler) Look(ctx context.Context, key types.NamespacedName) (Cluster, error) {
 	c, err := r.cluster(ctx, key)
 	if err != nil || c == nil {
@@ -38,11 +39,12 @@ func (r *Reconciler) Look(ctx context.Context, key types.NamespacedName) (Cluste
 	return out, nil
 }
 
-// standsStill says why nothing of a Cluster is to move now; "": it may. clusterctl pauses what it moves, and marks it for its deletion.
+// targetPauseReason returns why targets of the Cluster must not change now, or "". clusterctl move
+// pauses a Cluster and annotates it before deleting it from the source cluster.
 func standsStill(c *unstructured.Unstructured) string {
 	switch {
 	case contract.IsMoving(c):
-		return "the Cluster moves to another hub"
+		return "the Cluster is being moved to another management cluster"
 	case contract.IsPaused(c):
 		return "the Cluster is paused"
 	}

@@ -15,9 +15,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Untended says of the LoadBalancers of control planes that nobody looks after the endpoint of their Cluster, for a reason of the API and
-// in a sentence that says what to do. One that was published stays so: its Cluster keeps what it has. A Cluster's control plane object,
-// which may name one, isn't read.
+// ReportUnavailable sets EndpointPublished to Unknown on control plane LoadBalancers while this
+// controller cannot run, for example without RBAC permissions. A True condition is kept, because
+// the Cluster still has the endpoint. Annotations on control plane objects are not considered.
 func (r *Reconciler) Untended(ctx context.Context, reason, message string) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list); err != nil {
@@ -46,7 +46,8 @@ func (r *Reconciler) Untended(ctx context.Context, reason, message string) error
 	return nil
 }
 
-// namedByClusters are the LoadBalancers that Clusters call their control plane's; none where Clusters aren't served, or may not be listed.
+// namedByClusters returns the control plane LoadBalancers that Clusters select by annotation. It
+// returns nil if Cluster API is not installed or listing Clusters is forbidden.
 func (r *Reconciler) namedByClusters(ctx context.Context) (map[types.NamespacedName]bool, error) {
 	kind, err := r.Served("Cluster")
 	if err != nil || kind.Empty() {

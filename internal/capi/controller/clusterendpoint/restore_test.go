@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// changed writes an object as a change leaves it.
+// update reads an object, applies change and writes it back.
 func changed[T client.Object](t *testing.T, here client.Client, o T, of client.ObjectKey, change func(T)) {
 	t.Helper()
 	if err := here.Get(t.Context(), of, o); err != nil {
@@ -27,7 +27,6 @@ func changed[T client.Object](t *testing.T, here client.Client, o T, of client.O
 	}
 }
 
-// pause, unpause and wipe change a Cluster; wipe as an applier does that knows of no endpoint.
 func pause(c *unstructured.Unstructured) {
 	names(c)
 	a := c.GetAnnotations()
@@ -41,7 +40,7 @@ func wipe(c *unstructured.Unstructured) {
 	unstructured.RemoveNestedField(c.Object, "spec", "controlPlaneEndpoint")
 }
 
-// unsaid takes the status of the generated ClusterEndpoint away.
+// clearGeneratedStatus clears the status of the generated ClusterEndpoint.
 func unsaid(t *testing.T, here client.Client) {
 	t.Helper()
 	e := endpointAt(key.Name, key.Name, "")
@@ -54,34 +53,34 @@ func unsaid(t *testing.T, here client.Client) {
 	}
 }
 
-// kubeconfig is the Secret that a control plane makes of its Cluster's endpoint.
+// kubeconfig returns the test Cluster's kubeconfig Secret.
 func kubeconfig() client.Object {
 	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name + "-kubeconfig"}}
 }
 
-// An endpoint that was generated and never reached the Cluster is nobody's yet: the Cluster gets what its LoadBalancer has by then.
-// One that the Cluster had is restored, whatever the LoadBalancer has by then.
+// An endpoint that the Cluster once had is restored even if the LoadBalancer's address has changed.
+// If it was never written to the Cluster, the new address is used instead.
 func TestWhatTheClusterHadIsRestoredAndNothingElse(t *testing.T) {
 	front := client.ObjectKey{Namespace: key.Namespace, Name: frontName}
 	for name, c := range map[string]struct {
-		// refused: the Cluster's endpoint can't be written at first.
+		// patchFails makes the first patch of the Cluster fail.
 		refused bool
-		// meanwhile happens before the LoadBalancer is granted another address.
+		// meanwhile runs before the LoadBalancer's address changes.
 		meanwhile func(t *testing.T, r *Reconciler, here client.Client)
 		want      string
 	}{
 		"never written": {true, nil, "192.0.2.8"},
-		"never written, and paused for a while": {true, func(t *testing.T, r *Reconciler, here client.Client) {
+		"never written, temporarily paused": {true, func(t *testing.T, r *Reconciler, here client.Client) {
 			changed(t, here, clusterWith("", 0), key, pause)
 			rest(t, r)
 			changed(t, here, clusterWith("", 0), key, unpause)
 		}, "192.0.2.8"},
-		"never written, with a Machine that waits for it": {true, func(t *testing.T, _ *Reconciler, here client.Client) {
+		"never written, Machine exists": {true, func(t *testing.T, _ *Reconciler, here client.Client) {
 			if err := here.Create(t.Context(), machineOf(key.Name)); err != nil {
 				t.Fatal(err)
 			}
 		}, "192.0.2.8"},
-		"never written, and not served for a while": {true, func(t *testing.T, r *Reconciler, here client.Client) {
+		"never written, temporarily not programmed": {true, func(t *testing.T, r *Reconciler, here client.Client) {
 			l := balancer(frontName)
 			if err := here.Get(t.Context(), front, l); err != nil {
 				t.Fatal(err)
@@ -93,17 +92,17 @@ func TestWhatTheClusterHadIsRestoredAndNothingElse(t *testing.T) {
 			rest(t, r)
 			wantShown(t, here, "Cluster -", frontName+" ControlPlane - Pending")
 		}, "192.0.2.8"},
-		"had": {false, nil, "192.0.2.7"},
-		"had, and wiped while paused": {false, func(t *testing.T, r *Reconciler, here client.Client) {
+		"written": {false, nil, "192.0.2.7"},
+		"written, then cleared while paused": {false, func(t *testing.T, r *Reconciler, here client.Client) {
 			changed(t, here, clusterWith("", 0), key, pause)
 			changed(t, here, clusterWith("", 0), key, wipe)
 			rest(t, r)
 			changed(t, here, clusterWith("", 0), key, unpause)
 		}, "192.0.2.7"},
-		"had, and moved, which takes no status along": {false, func(t *testing.T, _ *Reconciler, here client.Client) {
+		"written, then status lost in a move": {false, func(t *testing.T, _ *Reconciler, here client.Client) {
 			unsaid(t, here)
 		}, "192.0.2.7"},
-		"had, and the manager died before it said so": {false, func(t *testing.T, _ *Reconciler, here client.Client) {
+		"written, then crash before the status update": {false, func(t *testing.T, _ *Reconciler, here client.Client) {
 			unsaid(t, here)
 			changed(t, here, balancer(frontName), front, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = nil })
 			if err := here.Create(t.Context(), kubeconfig()); err != nil {
@@ -111,12 +110,12 @@ func TestWhatTheClusterHadIsRestoredAndNothingElse(t *testing.T) {
 			}
 		}, "192.0.2.7"},
 	} {
-		for where, hub := range map[string]Elsewhere{"the hub's": nil, "another hub's": &hubSays{}} {
+		for where, hub := range map[string]Elsewhere{"local hub": nil, "remote hub": &hubSays{}} {
 			t.Run(name+", "+where, func(t *testing.T) {
 				refuse := c.refused
 				r, here := stage(t, interceptor.Funcs{Patch: func(ctx context.Context, w client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
 					if refuse && o.GetObjectKind().GroupVersionKind().Kind == "Cluster" {
-						return errors.New("refused")
+						return errors.New("rejected")
 					}
 					return w.Patch(ctx, o, p, opts...)
 				}}, clusterWith("", 0, names), balancer(frontName, served))
@@ -143,7 +142,7 @@ func TestWhatTheClusterHadIsRestoredAndNothingElse(t *testing.T) {
 				}
 				rest(t, r)
 				if got := shows(t, here)[:2]; !slices.Equal(got, []string{"Cluster " + c.want + ":6443", "ClusterEndpoint " + c.want + ":6443 from LoadBalancer of LoadBalancer"}) {
-					t.Errorf("%q, not %s", got, c.want)
+					t.Errorf("got %q, want host %s", got, c.want)
 				}
 			})
 		}

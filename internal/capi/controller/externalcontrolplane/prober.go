@@ -11,30 +11,32 @@ import (
 )
 
 const (
-	// whileWell is between two probes of a control plane that is available, and whileNot else.
+	// The interval between probes depends on whether the control plane is available.
 	whileWell = 10 * time.Second
 	whileNot  = 5 * time.Second
-	// repeat is how soon a probe is repeated that fails where the last one didn't.
+	// retryInterval is the delay before a second probe confirms a failure.
 	repeat = time.Second
-	// jitter is which part of a pause may come on top, at random, so that many control planes aren't asked at once.
+	// jitter is the maximum fraction that is randomly added to an interval to spread out probes.
 	jitter = 0.2
-	// believed is how many probes in succession fail until an available control plane counts as unavailable.
+	// failureThreshold is the number of consecutive transient failures that make a control plane
+	// unavailable.
 	believed = 2
 )
 
-// subject is what a round's probes are of. With another one, what was found counts no more.
+// probeSubject identifies the probed object. Earlier results are discarded when it changes.
 type subject struct {
 	uid        types.UID
 	generation int64
 	cluster    types.UID
 }
 
-// probe asks one control plane, and takes its time, but not for ever. nil: the hub didn't answer, and nothing was found.
+// probeFunc probes one control plane and must enforce its own timeout. It returns nil if the probe
+// could not be run.
 type probe func(context.Context) *Found
 
-// rounds asks each control plane again and again, at most once at a time. It is safe for concurrent use.
+// prober schedules probes, at most one at a time per control plane. It is safe for concurrent use.
 type rounds struct {
-	// wake is called when a probe has ended.
+	// enqueue is called when a probe finishes.
 	wake func(types.NamespacedName)
 
 	mu      sync.Mutex
@@ -43,21 +45,22 @@ type rounds struct {
 	running sync.WaitGroup
 }
 
-// round is that of one control plane.
+// probeState is the state of one control plane.
 type round struct {
 	of     subject
-	held   *Found // what is believed; nil: nothing yet
-	spare  int    // how many probes may fail before that is believed
+	held   *Found // The last accepted result, or nil.
+	spare  int    // The number of transient failures that will still be ignored.
 	due    time.Time
-	cancel context.CancelFunc // of the probe that runs; nil: none does
+	cancel context.CancelFunc // Cancels the running probe. It is nil between probes.
 }
 
 func newRounds(wake func(types.NamespacedName)) *rounds {
 	return &rounds{wake: wake, all: map[types.NamespacedName]*round{}}
 }
 
-// look returns what is believed of a control plane, nil for nothing yet, and when to look again, 0 for when it wakes. It begins a
-// probe if one is due. available is what is shown of it, by whomever.
+// poll starts a probe if one is due. It returns the last accepted result, or nil, and the time
+// until the next probe, or 0 while one is running. available is the object's current Available
+// condition, so that the failure threshold also applies after a restart.
 func (r *rounds) look(key types.NamespacedName, of subject, available bool, p probe) (*Found, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +89,7 @@ func (r *rounds) look(key types.NamespacedName, of subject, available bool, p pr
 	return x.held, 0
 }
 
-// end takes in what a probe found, unless nobody asks for it any more.
+// finish records a probe's result, unless its state was dropped while it ran.
 func (r *rounds) end(key types.NamespacedName, x *round, got *Found) {
 	r.mu.Lock()
 	if r.all[key] != x || r.ended {
@@ -99,7 +102,7 @@ func (r *rounds) end(key types.NamespacedName, x *round, got *Found) {
 	r.wake(key)
 }
 
-// take believes what was found, or not yet, and returns the pause until the next probe.
+// record applies the failure threshold to a result and returns the delay until the next probe.
 func (x *round) take(got *Found) time.Duration {
 	switch {
 	case got == nil:
@@ -115,12 +118,12 @@ func (x *round) take(got *Found) time.Duration {
 	return whileNot
 }
 
-// passes says that what was found may be over in a moment.
+// isTransient reports whether the failure may resolve without intervention.
 func (f Found) passes() bool {
 	return f.Reason == controlplanev1.ReasonUnreachable || f.Reason == controlplanev1.ReasonNotReady
 }
 
-// forget ends what is asked of a control plane.
+// forget stops probing a control plane.
 func (r *rounds) forget(key types.NamespacedName) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,7 +137,7 @@ func (r *rounds) drop(key types.NamespacedName) {
 	delete(r.all, key)
 }
 
-// stop ends all probes, and returns when they have ended.
+// stop cancels all probes and waits for them to return.
 func (r *rounds) stop() {
 	r.mu.Lock()
 	r.ended = true

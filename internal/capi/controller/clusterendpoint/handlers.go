@@ -16,7 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// remember notes which LoadBalancer a Cluster names, so that it is woken by that one; "": none.
+// indexLoadBalancer records which LoadBalancer a Cluster names, so that changes to it enqueue the
+// Cluster. An empty name removes the entry.
 func (r *Reconciler) remember(cluster types.NamespacedName, named string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -38,7 +39,7 @@ func (r *Reconciler) remember(cluster types.NamespacedName, named string) {
 	r.naming[of][cluster.Name] = true
 }
 
-// OfLoadBalancer names the Clusters whose endpoint a LoadBalancer may have to do with.
+// MapLoadBalancer returns requests for the Clusters whose endpoint may depend on a LoadBalancer.
 func (r *Reconciler) OfLoadBalancer(_ context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)
 	if !ok {
@@ -60,11 +61,11 @@ func (r *Reconciler) OfLoadBalancer(_ context.Context, o client.Object) []reconc
 	return out
 }
 
-// OfService names the Clusters whose ClusterEndpoints refer to a Service.
+// MapService returns requests for the Clusters whose ClusterEndpoints refer to a Service.
 func (r *Reconciler) OfService(ctx context.Context, s client.Object) []reconcile.Request {
 	list := &clusterv1.ClusterEndpointList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.GetNamespace()), client.UnsafeDisableDeepCopy); err != nil {
-		r.Logger.Warn("who refers to a Service can't be read", "service", client.ObjectKeyFromObject(s).String(), "err", err)
+		r.Logger.Warn("failed to list the ClusterEndpoints that refer to a Service", "service", client.ObjectKeyFromObject(s).String(), "err", err)
 		return nil
 	}
 	var out []reconcile.Request
@@ -76,7 +77,7 @@ func (r *Reconciler) OfService(ctx context.Context, s client.Object) []reconcile
 	return out
 }
 
-// Reached lets through what changes where a Service is reached.
+// ServiceChanged accepts updates that can change a Service's address or port.
 var Reached = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*corev1.Service)
 	after, ok2 := e.ObjectNew.(*corev1.Service)
@@ -84,7 +85,7 @@ var Reached = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		!equality.Semantic.DeepEqual(before.Spec, after.Spec) || !equality.Semantic.DeepEqual(before.Status.LoadBalancer, after.Status.LoadBalancer)
 }}
 
-// gone forgets a Cluster that isn't there.
+// forgetCluster drops the in-memory state of a deleted Cluster.
 func (r *Reconciler) gone(cluster types.NamespacedName) {
 	r.remember(cluster, "")
 	r.mu.Lock()
@@ -93,7 +94,7 @@ func (r *Reconciler) gone(cluster types.NamespacedName) {
 	delete(r.reached, cluster)
 }
 
-// Publication lets through what changes what a LoadBalancer publishes.
+// LoadBalancerChanged accepts updates that can affect the endpoint that a LoadBalancer publishes.
 var Publication = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*clusterv1.LoadBalancer)
 	after, ok2 := e.ObjectNew.(*clusterv1.LoadBalancer)

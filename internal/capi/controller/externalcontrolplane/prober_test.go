@@ -12,7 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// theatre has rounds in a time of its own, and a controller that looks when it is woken, or when it was told to.
+// proberFixture drives a prober as the controller does: it polls after each probe and after each
+// requeue delay.
 type theatre struct {
 	t      *testing.T
 	rounds *rounds
@@ -20,7 +21,7 @@ type theatre struct {
 	answer map[string]func(context.Context) *Found
 	asked  map[string]int
 	of     map[string]subject
-	shown  map[string]bool // what the status says when a round begins
+	shown  map[string]bool // The initial Available condition of each control plane.
 }
 
 func newTheatre(t *testing.T) *theatre {
@@ -52,7 +53,7 @@ func (x *theatre) set(name string, answer func(context.Context) *Found) {
 	x.answer[name] = answer
 }
 
-// count of the probes of one control plane since the last time.
+// count returns the number of probes of a control plane since the previous call.
 func (x *theatre) count(name string) int {
 	synctest.Wait()
 	x.mu.Lock()
@@ -62,10 +63,11 @@ func (x *theatre) count(name string) int {
 	return n
 }
 
-// after that time, what is believed of one must be this; "" for nothing.
+// expectAfter advances time by d and checks the reason of the accepted result. An empty want means
+// no result.
 func (x *theatre) after(d time.Duration, name, want string) {
 	x.t.Helper()
-	time.Sleep(d) // of the bubble's own time
+	time.Sleep(d) // This uses synctest's fake clock.
 	synctest.Wait()
 	x.rounds.mu.Lock()
 	defer x.rounds.mu.Unlock()
@@ -74,7 +76,7 @@ func (x *theatre) after(d time.Duration, name, want string) {
 		got = r.held.Reason
 	}
 	if got != want {
-		x.t.Errorf("%s is held for %q, not %q", name, got, want)
+		x.t.Errorf("%s: reason = %q, want %q", name, got, want)
 	}
 }
 
@@ -94,15 +96,15 @@ const well, away = controlplanev1.ReasonAvailable, controlplanev1.ReasonUnreacha
 func TestRounds(t *testing.T) {
 	longest := time.Duration(float64(whileWell) * (1 + jitter))
 	for name, play := range map[string]func(*theatre){
-		"one that is well is asked every ten to twelve seconds": func(x *theatre) {
+		"probes an available control plane every 10 to 12 seconds": func(x *theatre) {
 			x.set("a", says(well))
 			x.look("a")
 			x.after(time.Minute*10, "a", well)
 			if n := x.count("a"); n < 50 || n > 61 {
-				x.t.Errorf("it was asked %d times in ten minutes", n)
+				x.t.Errorf("got %d probes in ten minutes, want 50 to 61", n)
 			}
 		},
-		"one that hangs holds up no other": func(x *theatre) {
+		"hanging probes do not block others": func(x *theatre) {
 			x.set("good", says(well))
 			for i := range 100 {
 				x.set(fmt.Sprint("frozen", i), hangs)
@@ -113,14 +115,14 @@ func TestRounds(t *testing.T) {
 			x.after(patience, "frozen0", away)
 			x.after(time.Minute, "frozen99", away)
 			if n := x.count("good"); n < 6 {
-				x.t.Errorf("it was asked %d times meanwhile", n)
+				x.t.Errorf("got %d probes of the healthy control plane, want at least 6", n)
 			}
 			if n := x.count("frozen0"); n < 5 || n > 8 {
-				x.t.Errorf("one that hangs was asked %d times", n)
+				x.t.Errorf("got %d probes of a hanging control plane, want 5 to 8", n)
 			}
 		},
-		"one failure of one that is well isn't believed": func(x *theatre) {
-			n := 0 // one probe at a time
+		"ignores a single failure": func(x *theatre) {
+			n := 0 // Probes do not overlap, so no lock is needed.
 			x.set("a", func(context.Context) *Found {
 				if n++; n == 3 {
 					return &Found{Reason: away}
@@ -132,10 +134,10 @@ func TestRounds(t *testing.T) {
 				x.after(time.Second, "a", well)
 			}
 			if x.count("a") < 4 {
-				x.t.Error("it never failed")
+				x.t.Error("too few probes to get past the injected failure")
 			}
 		},
-		"two are, soon, and so is one that answers again": func(x *theatre) {
+		"reports two failures and the recovery": func(x *theatre) {
 			x.set("a", says(well))
 			x.look("a")
 			x.after(0, "a", well)
@@ -144,33 +146,33 @@ func TestRounds(t *testing.T) {
 			x.set("a", says(well))
 			x.after(2*whileNot, "a", well)
 		},
-		"what doesn't pass by itself is believed at once": func(x *theatre) {
+		"reports a permanent failure immediately": func(x *theatre) {
 			x.set("a", says(well))
 			x.look("a")
 			x.after(0, "a", well)
 			x.set("a", says(controlplanev1.ReasonKubeconfigMissing))
 			x.after(longest, "a", controlplanev1.ReasonKubeconfigMissing)
 		},
-		"a new manager believes one failure of one that was well no more": func(x *theatre) {
+		"ignores a single failure after a restart": func(x *theatre) {
 			x.shown["a"] = true
 			x.set("a", says(away))
 			x.look("a")
 			x.after(0, "a", "")
 			x.after(2*repeat, "a", away)
 		},
-		"what was never well is believed at once": func(x *theatre) {
+		"reports the first failure if never available": func(x *theatre) {
 			x.set("a", says(away))
 			x.look("a")
 			x.after(0, "a", away)
 		},
-		"a hub that doesn't answer says nothing": func(x *theatre) {
+		"keeps the result if the Secret cannot be read": func(x *theatre) {
 			x.set("a", says(well))
 			x.look("a")
 			x.after(0, "a", well)
 			x.set("a", func(context.Context) *Found { return nil })
 			x.after(time.Hour, "a", well)
 		},
-		"with another spec it is asked at once, and what was found before counts no more": func(x *theatre) {
+		"restarts probing after a spec change": func(x *theatre) {
 			x.set("a", hangs)
 			x.look("a")
 			x.count("a")
@@ -179,17 +181,17 @@ func TestRounds(t *testing.T) {
 			x.look("a")
 			x.after(0, "a", well)
 			if n := x.count("a"); n != 1 {
-				x.t.Errorf("it was asked %d times", n)
+				x.t.Errorf("got %d probes, want 1", n)
 			}
 		},
-		"one that is forgotten is asked no more": func(x *theatre) {
+		"forget stops probing": func(x *theatre) {
 			x.set("a", hangs)
 			x.look("a")
 			x.rounds.forget(types.NamespacedName{Name: "a"})
 			x.count("a")
 			x.after(time.Hour, "a", "")
 			if n := x.count("a"); n != 0 {
-				x.t.Errorf("it was asked %d times", n)
+				x.t.Errorf("got %d probes, want 0", n)
 			}
 		},
 	} {
@@ -203,23 +205,22 @@ func TestRounds(t *testing.T) {
 	}
 }
 
-// At the end no probe is left, and none begins.
 func TestRoundsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newTheatre(t)
 		x.set("a", hangs)
 		x.look("a")
 		if x.count("a") != 1 {
-			t.Error("it isn't asked")
+			t.Error("want exactly one probe before stop")
 		}
 		began := time.Now()
 		x.rounds.stop()
 		if time.Since(began) > 0 {
-			t.Error("a probe was waited for")
+			t.Error("stop waited for the probe instead of canceling it")
 		}
 		x.look("a")
 		if n := x.count("a"); n != 0 {
-			t.Errorf("it was asked %d times after the end", n)
+			t.Errorf("got %d probes after stop, want 0", n)
 		}
 	})
 }

@@ -23,7 +23,7 @@ const (
 	controlPlane   = "controlplane.cluster.x-k8s.io"
 )
 
-// others are the kinds that Clusters refer to here.
+// providerKinds returns the InfraCluster and control plane kinds that the tests use.
 func others() []schema.GroupVersionKind {
 	var out []schema.GroupVersionKind
 	for _, kind := range []string{"Metal3Cluster", "AWSCluster", "DevCluster", "GCPCluster", "FooCluster"} {
@@ -32,7 +32,8 @@ func others() []schema.GroupVersionKind {
 	return append(out, schema.GroupVersionKind{Group: controlPlane, Version: "v1beta2", Kind: "KubeadmControlPlane"})
 }
 
-// an object of theirs; host "": without an endpoint.
+// providerObject returns an InfraCluster or control plane object. It has no endpoint if host is
+// empty.
 func theirs(group, version, kind, host string, change ...func(*unstructured.Unstructured)) *unstructured.Unstructured {
 	o := clusterWith(host, 6443, change...)
 	o.SetAPIVersion(group + "/" + version)
@@ -52,7 +53,6 @@ func metal(host string, change ...func(*unstructured.Unstructured)) *unstructure
 	return theirs(infrastructure, "v1beta1", "Metal3Cluster", host, change...)
 }
 
-// "The ClusterEndpoint CR must have an owner reference to the object from which it is originated."
 func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 	kcp := theirs(controlPlane, "v1beta2", "KubeadmControlPlane", "api.example.com")
 	for name, c := range map[string]struct {
@@ -61,12 +61,12 @@ func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 		owner   string
 		reason  string
 	}{
-		"the InfraCluster":                    {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "Metal3Cluster")), metal("api.example.com"), "Metal3Cluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
-		"an InfraCluster of an unknown kind":  {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "FooCluster")), theirs(infrastructure, "v1beta1", "FooCluster", "api.example.com"), "FooCluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
-		"an InfraCluster that says another":   {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "Metal3Cluster")), metal("other.example.com"), "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
-		"the control plane":                   {clusterWith("api.example.com", 6443, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")), kcp, "KubeadmControlPlane/mine/its-uid", clusterv1.ReasonSurfaced},
-		"the Cluster":                         {clusterWith("api.example.com", 6443), metal("api.example.com"), "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
-		"the Cluster, whose kind is not here": {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", "example.com", "BarCluster")), kcp, "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
+		"the InfraCluster":                       {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "Metal3Cluster")), metal("api.example.com"), "Metal3Cluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
+		"an InfraCluster of an unknown kind":     {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "FooCluster")), theirs(infrastructure, "v1beta1", "FooCluster", "api.example.com"), "FooCluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
+		"InfraCluster with a different endpoint": {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "Metal3Cluster")), metal("other.example.com"), "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
+		"the control plane":                      {clusterWith("api.example.com", 6443, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")), kcp, "KubeadmControlPlane/mine/its-uid", clusterv1.ReasonSurfaced},
+		"the Cluster":                            {clusterWith("api.example.com", 6443), metal("api.example.com"), "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
+		"InfraCluster CRD not installed":         {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", "example.com", "BarCluster")), kcp, "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, hub := stage(t, interceptor.Funcs{}, c.cluster, c.other)
@@ -79,22 +79,22 @@ func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 				t.Fatal(err)
 			}
 			if o := e.OwnerReferences; len(o) != 1 || strings.Join([]string{o[0].Kind, o[0].Name, string(o[0].UID)}, "/") != c.owner {
-				t.Errorf("it is owned by %+v", o)
+				t.Errorf("unexpected owners %+v", o)
 			}
 			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 			if said == nil || said.Status != metav1.ConditionTrue || said.Reason != c.reason || strings.Contains(said.Message, "mine") != (c.reason == clusterv1.ReasonLegacyEndpoint) {
-				t.Errorf("it says %+v", said)
+				t.Errorf("unexpected condition %+v", said)
 			}
 			if meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold) != nil {
-				t.Error("somebody is told, though nobody asked for it")
+				t.Error("got an InfraClusterSynced condition, want none")
 			}
 		})
 	}
 }
 
-// An InfraCluster that waits for an endpoint is told it, if somebody made a ClusterEndpoint and nothing stands against it.
+// The endpoint of a user's ClusterEndpoint is copied to InfraClusters whose provider needs it.
 func TestInfraClustersAreTold(t *testing.T) {
-	byVersion := func(c *unstructured.Unstructured) { // as Cluster API's v1beta1 refers
+	byVersion := func(c *unstructured.Unstructured) { // Cluster API v1beta1 uses apiVersion instead of apiGroup.
 		c.Object["spec"].(map[string]any)["infrastructureRef"] = map[string]any{"apiVersion": infrastructure + "/v1beta1", "kind": "Metal3Cluster", "name": "mine"}
 	}
 	to := func(kind string) *unstructured.Unstructured {
@@ -116,42 +116,42 @@ func TestInfraClustersAreTold(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster, infra *unstructured.Unstructured
 		hub            interceptor.Funcs
-		host           string // what it has then
-		says           string // status/reason; "": nothing
+		host           string // The InfraCluster's expected host.
+		says           string // The expected condition as status/reason, or empty for none.
 		again          bool
 	}{
-		"it waits":                        {to("Metal3Cluster"), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"by its apiVersion":               {clusterWith("", 0, byVersion), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"its own switched off":            {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", "", disabled), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"its own not switched off":        {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraCompetes, true},
-		"it always has its own":           {to("GCPCluster"), theirs(infrastructure, "v1beta1", "GCPCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraCompetes, false},
-		"it has another":                  {to("Metal3Cluster"), metal("other.example.com"), interceptor.Funcs{}, "other.example.com", "False/" + clusterv1.ReasonInfraDiffers, true},
-		"it is paused":                    {to("Metal3Cluster"), metal("", annotated), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonPending, true},
-		"it isn't there yet":              {to("Metal3Cluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraNotFound, true},
-		"it can't be read":                {to("Metal3Cluster"), metal(""), denied, "", "False/" + clusterv1.ReasonInfraNotFound, true},
-		"it must not be told":             {to("DevCluster"), theirs(infrastructure, "v1beta1", "DevCluster", ""), interceptor.Funcs{}, "", "", false},
-		"nothing is known of its kind":    {to("FooCluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "", false},
-		"the Cluster has no InfraCluster": {clusterWith("", 0), metal(""), interceptor.Funcs{}, "", "", false},
+		"needs an endpoint":                       {to("Metal3Cluster"), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
+		"referenced by apiVersion":                {clusterWith("", 0, byVersion), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
+		"provider load balancer disabled":         {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", "", disabled), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
+		"provider load balancer enabled":          {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraCompetes, true},
+		"provider always creates a load balancer": {to("GCPCluster"), theirs(infrastructure, "v1beta1", "GCPCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraCompetes, false},
+		"different endpoint":                      {to("Metal3Cluster"), metal("other.example.com"), interceptor.Funcs{}, "other.example.com", "False/" + clusterv1.ReasonInfraDiffers, true},
+		"paused":                                  {to("Metal3Cluster"), metal("", annotated), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonPending, true},
+		"not found":                               {to("Metal3Cluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraNotFound, true},
+		"forbidden":                               {to("Metal3Cluster"), metal(""), denied, "", "False/" + clusterv1.ReasonInfraNotFound, true},
+		"kind must not be updated":                {to("DevCluster"), theirs(infrastructure, "v1beta1", "DevCluster", ""), interceptor.Funcs{}, "", "", false},
+		"unknown kind":                            {to("FooCluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "", false},
+		"the Cluster has no InfraCluster":         {clusterWith("", 0), metal(""), interceptor.Funcs{}, "", "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := endpointAt("mine", key.Name, told)
 			r, hub := stage(t, c.hub, c.cluster, c.infra, e)
 			var last reconcile.Result
-			for range 3 { // the Cluster first; what is written wakes us
+			for range 3 { // The Cluster is updated first, and the InfraCluster in a later reconcile.
 				var err error
 				if last, err = r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if (last.RequeueAfter > 0) != c.again {
-				t.Errorf("looked at again after %s", last.RequeueAfter)
+				t.Errorf("unexpected RequeueAfter %s", last.RequeueAfter)
 			}
 			infra := theirs(infrastructure, "v1beta1", c.infra.GetKind(), "")
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(infra), infra); err != nil && !apierrors.IsForbidden(err) {
 				t.Fatal(err)
 			}
 			if got := contract.Endpoint(infra); got.Host != c.host || got.Whole() != (c.host != "") {
-				t.Errorf("it has %+v", got)
+				t.Errorf("unexpected InfraCluster endpoint %+v", got)
 			}
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {
 				t.Fatal(err)
@@ -159,12 +159,12 @@ func TestInfraClustersAreTold(t *testing.T) {
 			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold)
 			switch {
 			case said == nil && c.says != "":
-				t.Error("nothing is said")
+				t.Error("InfraClusterSynced condition is missing")
 			case said != nil && (string(said.Status)+"/"+said.Reason != c.says || (said.Message == "") != (said.Status == metav1.ConditionTrue)):
-				t.Errorf("it says %+v", said)
+				t.Errorf("unexpected condition %+v", said)
 			}
 			if !meta.IsStatusConditionTrue(e.Status.Conditions, clusterv1.ConditionSurfaced) {
-				t.Errorf("the Cluster isn't told: %+v", e.Status.Conditions)
+				t.Errorf("got conditions %+v, want Surfaced=True", e.Status.Conditions)
 			}
 		})
 	}

@@ -15,18 +15,20 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Reasons of events about Clusters whose annotation asks for a LoadBalancer.
+// Event reasons for Clusters that request a LoadBalancer with the class annotation.
 const (
-	// EventMade asks nothing of anybody.
+	// EventCreated means that the LoadBalancer was created. No action is needed.
 	EventMade = "LoadBalancerMade"
-	// EventNotMade: none is made, for the reason that the message gives.
+	// EventNotCreated: the LoadBalancer could not be created; the event message gives the cause.
 	EventNotMade = "LoadBalancerNotMade"
-	// EventOtherClass: there is one, of another class than the annotation's; delete it, and it is made of that.
+	// EventClassMismatch: the existing LoadBalancer has a different class than the annotation; delete
+	// it to have it recreated with the annotated class.
 	EventOtherClass = "LoadBalancerOfOtherClass"
 )
 
-// make makes the LoadBalancer that a Cluster asks for by naming a class, if there is none of its name. One that is there is left
-// as it is, and one whose Cluster asks no more, too: only people take a control plane's address away.
+// ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It
+// never updates or deletes one, even if the annotation is removed, because only a user should
+// remove a control plane's address.
 func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, named string, f *fronts, mirrored rules.HostPort) error {
 	class := c.GetAnnotations()[clusterv1.ClassAnnotation]
 	if class == "" {
@@ -37,11 +39,11 @@ func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, nam
 		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.refused))
 		return nil
 	case f.foreign != "":
-		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.foreign+": name another one in the annotation loadbalancer.cluster.x-k8s.io/name"))
+		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.foreign+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
 		return nil
 	case f.exists:
 		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
-			r.tell(c, "Warning", EventOtherClass, fmt.Sprintf("LoadBalancer %s is of class %s, which can't be changed, and the annotation says %s: delete it to have it made of that.", l.Name, l.Spec.ClassName, class))
+			r.tell(c, "Warning", EventOtherClass, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's annotation requests %s. The class is immutable: delete the LoadBalancer to have it recreated.", l.Name, l.Spec.ClassName, class))
 		}
 		return nil
 	}
@@ -49,13 +51,14 @@ func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, nam
 	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 	}
-	r.Logger.Info("loadbalancer made", "loadbalancer", l.Namespace+"/"+l.Name, "cluster", c.GetName(), "class", class)
-	r.tell(c, "Normal", EventMade, fmt.Sprintf("LoadBalancer %s of class %s was made for its control plane.", l.Name, class))
+	r.Logger.Info("created control plane LoadBalancer", "loadbalancer", l.Namespace+"/"+l.Name, "cluster", c.GetName(), "class", class)
+	r.tell(c, "Normal", EventMade, fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class))
 	return nil
 }
 
-// wanted is the LoadBalancer of a class for a Cluster's control plane. An endpoint that was another LoadBalancer's before, as
-// mirrored, and is an address, is wanted again: that is where clients look for it.
+// desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. mirrored is the
+// endpoint that an earlier LoadBalancer provided. If it is an IP address that the Cluster still
+// uses, the new LoadBalancer requests it so that existing clients keep working.
 func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.HostPort) *clusterv1.LoadBalancer {
 	listens := contract.APIServerPort(c)
 	l := &clusterv1.LoadBalancer{
@@ -78,7 +81,8 @@ func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.Hos
 	return l
 }
 
-// ofLoadBalancer is the endpoint that a Cluster has from a LoadBalancer, be that there or not; empty: it has none from one.
+// endpointFromLoadBalancer returns the generated endpoint that came from a LoadBalancer, or the
+// zero value. That LoadBalancer may no longer exist.
 func ofLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
 	for i := range all {
 		if e := read(&all[i]); e.Generated && e.Source == rules.FromLoadBalancer {
@@ -88,7 +92,7 @@ func ofLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
 	return rules.HostPort{}
 }
 
-// tell writes an event about a Cluster, once until another one is to be written.
+// recordEvent emits an event on a Cluster unless it repeats the previous message.
 func (r *Reconciler) tell(c *unstructured.Unstructured, kind, reason, message string) {
 	of := client.ObjectKeyFromObject(c)
 	r.mu.Lock()

@@ -12,7 +12,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/event"
 )
 
-// Nodes write their status all the time: only what a LoadBalancer would act upon wakes it.
 func TestWhatOfANodeIsOfInterest(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*corev1.Node)
@@ -21,19 +20,19 @@ func TestWhatOfANodeIsOfInterest(t *testing.T) {
 		"a heartbeat":          {change: func(n *corev1.Node) { n.ResourceVersion, n.Status.Conditions[0].LastHeartbeatTime = "2", metav1.Now() }},
 		"an image":             {change: func(n *corev1.Node) { n.Status.Images = []corev1.ContainerImage{{}} }},
 		"a cordon":             {change: func(n *corev1.Node) { n.Spec.Unschedulable = true }},
-		"another's annotation": {change: func(n *corev1.Node) { n.Annotations["example.com/x"] = "y" }},
-		"another's taint":      {change: func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: "example.com/x"}} }},
-		"a condition beside":   {change: func(n *corev1.Node) { n.Status.Conditions[1].Status = corev1.ConditionTrue }},
-		"is it ready":          {change: func(n *corev1.Node) { n.Status.Conditions[0].Status = corev1.ConditionUnknown }, want: true},
+		"unrelated annotation": {change: func(n *corev1.Node) { n.Annotations["example.com/x"] = "y" }},
+		"unrelated taint":      {change: func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: "example.com/x"}} }},
+		"unrelated condition":  {change: func(n *corev1.Node) { n.Status.Conditions[1].Status = corev1.ConditionTrue }},
+		"readiness":            {change: func(n *corev1.Node) { n.Status.Conditions[0].Status = corev1.ConditionUnknown }, want: true},
 		"an address": {change: func(n *corev1.Node) {
 			n.Status.Addresses = []corev1.NodeAddress{{Type: "InternalIP", Address: "10.0.0.1"}}
 		}, want: true},
-		"a label":               {change: func(n *corev1.Node) { n.Labels = map[string]string{"role": "edge"} }, want: true},
-		"an annotation of ours": {change: func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }, want: true},
-		"a state taken off":     {change: func(n *corev1.Node) { delete(n.Annotations, rules.StatusAnnotation) }, want: true},
-		"the autoscaler":        {change: func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: rules.ScaleDownTaint}} }, want: true},
-		"another of its name":   {change: func(n *corev1.Node) { n.UID = "2" }, want: true},
-		"its deletion":          {change: func(n *corev1.Node) { n.DeletionTimestamp = &metav1.Time{} }, want: true},
+		"a label":                  {change: func(n *corev1.Node) { n.Labels = map[string]string{"role": "edge"} }, want: true},
+		"disabled annotation":      {change: func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }, want: true},
+		"state annotation removed": {change: func(n *corev1.Node) { delete(n.Annotations, rules.StatusAnnotation) }, want: true},
+		"scale-down taint":         {change: func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: rules.ScaleDownTaint}} }, want: true},
+		"recreated":                {change: func(n *corev1.Node) { n.UID = "2" }, want: true},
+		"deleted":                  {change: func(n *corev1.Node) { n.DeletionTimestamp = &metav1.Time{} }, want: true},
 	} {
 		n := &corev1.Node{
 			ObjectMeta: metav1.ObjectMeta{Name: "n", UID: "1", ResourceVersion: "1", Annotations: map[string]string{rules.StatusAnnotation: "ns/api=active"}},
@@ -44,12 +43,13 @@ func TestWhatOfANodeIsOfInterest(t *testing.T) {
 		next := n.DeepCopy()
 		c.change(next)
 		if OfInterest.Update(event.UpdateEvent{ObjectOld: n, ObjectNew: next}) != c.want {
-			t.Errorf("%s: %t", name, !c.want)
+			t.Errorf("%s: got %t, want %t", name, !c.want, c.want)
 		}
 	}
 }
 
-// A Node wakes those that select it, in whatever namespace, and those that it speaks of, be they there or not.
+// A Node enqueues the LoadBalancers that select it in any namespace, and those in its annotations
+// even if they do not exist.
 func TestWhomANodeWakes(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {
@@ -70,6 +70,6 @@ func TestWhomANodeWakes(t *testing.T) {
 		got[x.String()] = true
 	}
 	if len(got) != 2 || !got["blue/api"] || !got["gone/api"] {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want blue/api and gone/api", got)
 	}
 }
