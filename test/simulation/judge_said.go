@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/lb"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -79,4 +81,14 @@ func (w *World) judgeWriter(m *manager) {
 func (w *World) remembered(h *host) bool {
 	px, _ := w.server.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
 	return px != nil && h.lastStatus != nil && px.UID == h.lastStatus.UID && px.Status.Boot == h.boot && px.Status.Seq >= h.lastStatus.Status.Seq
+}
+
+// checkPersisted verifies that a power failure cannot bring back an address that a proxy reports as gone.
+func (w *World) checkPersisted(h *host, r *v1alpha1.ProxyReport) {
+	for _, a := range r.Addresses {
+		uses := func(f lb.FrontendID) bool { return ipam.AddressName(f.Address) == a.Name }
+		if a.State == v1alpha1.ReportedGone && slices.ContainsFunc(h.disk.durable().frontends(), uses) {
+			w.broken("%s reports %s as gone, but its synced checkpoint still serves it", h.name, a.Name)
+		}
+	}
 }

@@ -48,14 +48,26 @@ func (d *disk) checkpoint() *checkpoint.Checkpoint {
 }
 
 // serves reports whether the checkpoint contains a frontend.
-func (d *disk) serves(f lb.FrontendID) bool {
+func (d *disk) serves(f lb.FrontendID) bool { return slices.Contains(d.frontends(), f) }
+
+// durable returns a read-only view of the data that survives any power failure.
+func (d *disk) durable() *disk {
+	out := newDisk(d.h)
+	for name, f := range d.synced {
+		out.files[name] = &inode{data: f.synced}
+	}
+	return out
+}
+
+// frontends returns the frontends that a new process would serve from the checkpoint.
+func (d *disk) frontends() []lb.FrontendID {
 	b := translate.New(translate.Options{ProxyPool: proxyPool})
 	if c := d.checkpoint(); c != nil {
 		for change := range c.Objects.All {
 			b.Set(change.Object)
 		}
 	}
-	return (&plane{program: b.Program()}).has(f)
+	return (&plane{program: b.Program()}).frontends()
 }
 
 func (d *disk) OpenFile(name string, flag int) (checkpoint.File, error) {

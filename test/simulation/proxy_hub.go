@@ -168,6 +168,7 @@ func (c hubClient) ListReports(_ context.Context, name string) (out []v1alpha1.P
 }
 
 func (c hubClient) writeReport(r *v1alpha1.ProxyReport, write func(client.Object) (client.Object, error)) (*v1alpha1.ProxyReport, error) {
+	c.w.checkPersisted(c.host, r)
 	r = r.DeepCopy()
 	switch c.w.Bug {
 	case ServesNotSaid:
