@@ -164,7 +164,7 @@ func (w *World) judgeServed() {
 				}
 				for _, holder := range a.Spec.Holders {
 					if holder.Namespace != string(f.Tenant) && slices.Contains(holder.Ports, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) {
-						if w.excusable(h, a.Name, &holder, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) {
+						if w.excusable(h, a.Name, &holder, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) || w.portReleasedUnseen(h, a, f) {
 							continue
 						}
 						w.broken("%s of %s is held by %s/%s, and %s serves it for %s/%s", f.Socket(), a.Name, holder.Namespace, holder.Name, h.name, f.Tenant, f.LoadBalancer)
@@ -185,4 +185,22 @@ func (w *World) judgeServed() {
 			}
 		}
 	}
+}
+
+// portReleasedUnseen recognizes a known limitation: after a hub change, a LoadBalancer released one
+// port of a shared address, before the host had registered with the new hub.
+func (w *World) portReleasedUnseen(h *host, a *v1alpha1.Address, f lb.FrontendID) bool {
+	if w.change == nil || h.aligned == w.incarnation || !w.change.unknowable[h] {
+		return false
+	}
+	heldPort := func(holder v1alpha1.Holder) bool {
+		return holder.Namespace == string(f.Tenant) && holder.Name == f.LoadBalancer && slices.Contains(holder.Ports, fmt.Sprintf("%s/%d", f.Protocol, f.Port))
+	}
+	lastHeld := int64(0)
+	for _, e := range w.server.log[addresses] {
+		if e.object.GetUID() == a.UID && slices.ContainsFunc(e.object.(*v1alpha1.Address).Spec.Holders, heldPort) {
+			lastHeld = e.version
+		}
+	}
+	return lastHeld > 0 && !slices.ContainsFunc(w.server.log[proxies], func(e event) bool { return e.object.GetName() == h.name && e.version < lastHeld })
 }
