@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Served is a kind of Cluster API in the version that the hub serves; empty: it doesn't.
+// ServedKind returns a Cluster API kind in the newest supported version that the API server serves.
+// It returns the zero value if the CRD is not installed.
 func Served(kinds meta.RESTMapper, kind string) (schema.GroupVersionKind, error) {
 	group := schema.GroupVersion{Group: clusterv1.GroupVersion.Group}
 	for _, group.Version = range []string{"v1beta2", "v1beta1"} {
@@ -28,16 +29,16 @@ func Served(kinds meta.RESTMapper, kind string) (schema.GroupVersionKind, error)
 	return schema.GroupVersionKind{}, nil
 }
 
-// Has says whether the hub serves a kind in that version.
+// IsServed reports whether the API server serves the given version of a kind.
 func Has(kinds meta.RESTMapper, k schema.GroupVersionKind) (bool, error) {
 	_, err := kinds.RESTMapping(k.GroupKind(), k.Version)
 	if err != nil && !meta.IsNoMatchError(err) {
-		return false, fmt.Errorf("looking for kind %s: %w", k.Kind, err)
+		return false, fmt.Errorf("looking up kind %s: %w", k.Kind, err)
 	}
 	return err == nil, nil
 }
 
-// Get reads a Cluster from the API server itself; nil: there is none.
+// GetCluster reads a Cluster. It returns nil if the Cluster or its CRD does not exist.
 func Get(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, key types.NamespacedName) (*unstructured.Unstructured, error) {
 	kind, err := Served(kinds, "Cluster")
 	if err != nil || kind.Empty() {
@@ -46,7 +47,8 @@ func Get(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, key t
 	return getObject(ctx, reader, kind, key)
 }
 
-// OwnerOf names the Cluster that owns an object, as Cluster API notes on what a Cluster refers to; nil: none does.
+// OwnerClusterRef returns the object's owner reference to a Cluster, or nil if it has none. Cluster
+// API sets this reference on the objects that a Cluster refers to.
 func OwnerOf(o client.Object) *metav1.OwnerReference {
 	for _, ref := range o.GetOwnerReferences() {
 		if gv, err := schema.ParseGroupVersion(ref.APIVersion); err == nil && gv.Group == clusterv1.GroupVersion.Group && ref.Kind == "Cluster" {
@@ -56,7 +58,8 @@ func OwnerOf(o client.Object) *metav1.OwnerReference {
 	return nil
 }
 
-// Of reads the Cluster that owns an object. nil: none does, or one that was deleted since, whatever has its name now.
+// GetOwnerCluster reads the Cluster that owns an object. It returns nil if there is no such owner
+// or the owner was deleted, even if a new Cluster has the same name.
 func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o client.Object) (*unstructured.Unstructured, error) {
 	ref := OwnerOf(o)
 	if ref == nil {

@@ -19,7 +19,7 @@ func IsMoving(o metav1.Object) bool {
 	return ok
 }
 
-// Leaving reports whether the object is being deleted or moved.
+// IsDeletingOrMoving reports whether the object is being deleted or moved.
 func Leaving(o metav1.Object) bool { return o.GetDeletionTimestamp() != nil || IsMoving(o) }
 
 // HasPausedAnnotation reports whether the object has Cluster API's paused annotation.
@@ -45,7 +45,7 @@ func specPaused(cluster *unstructured.Unstructured) bool {
 func PauseMessage(cluster *unstructured.Unstructured, objects ...metav1.Object) string {
 	if cluster != nil {
 		if specPaused(cluster) {
-			return fmt.Sprintf("Cluster %s is paused, by spec.paused.", cluster.GetName())
+			return fmt.Sprintf("Cluster %s is paused by spec.paused.", cluster.GetName())
 		}
 		objects = append(slices.Clip(objects), cluster)
 	}

@@ -84,7 +84,7 @@ func Read(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, kind
 	case meta.IsNoMatchError(err):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("looking for kind %s: %w", kind, err)
+		return nil, fmt.Errorf("looking up kind %s: %w", kind, err)
 	}
 	return getObject(ctx, reader, mapping.GroupVersionKind, types.NamespacedName{Namespace: namespace, Name: name})
 }

@@ -6,9 +6,11 @@ import (
 	"strings"
 )
 
-// Choose returns which of a control plane's LoadBalancers publishes its endpoint, where there may be several, as an internal
-// one beside an external one: the one that the Cluster names; where it names none a lone one, or the one whose endpoint the Cluster has.
-// nil: none does, for the reason that the Problem gives, or because there is none.
+// Choose returns the control plane LoadBalancer whose endpoint is published to the Cluster. There
+// can be several candidates, such as an internal and an external one. If the Cluster does not name
+// one, Choose picks the only candidate, or the one that matches the Cluster's endpoint.
+//
+// It returns a Problem if no candidate qualifies, and nil, nil if there are no candidates.
 func Choose(all []LoadBalancer, named string, cluster HostPort) (*LoadBalancer, *Problem) {
 	var names []string
 	for i := range all {
@@ -24,7 +26,7 @@ func Choose(all []LoadBalancer, named string, cluster HostPort) (*LoadBalancer, 
 	case named != "":
 		return nil, &Problem{
 			Reason: ReasonNotPrimary, Of: FromLoadBalancer,
-			Message: fmt.Sprintf("the Cluster names LoadBalancer %s as its control plane's, which isn't there, or is another Cluster's: make it, or name another", named),
+			Message: fmt.Sprintf("the Cluster's control plane LoadBalancer %s does not exist or belongs to another Cluster: create it, or change the annotation loadbalancer.cluster.x-k8s.io/name", named),
 		}
 	case len(all) == 1:
 		return &all[0], nil
@@ -37,6 +39,6 @@ func Choose(all []LoadBalancer, named string, cluster HostPort) (*LoadBalancer, 
 	}
 	return nil, &Problem{
 		Reason: ReasonNoPrimary, Of: FromLoadBalancer,
-		Message: fmt.Sprintf("the LoadBalancers %s are all of one control plane: name the one whose endpoint is published in the Cluster's annotation loadbalancer.cluster.x-k8s.io/name", strings.Join(names, ", ")),
+		Message: fmt.Sprintf("LoadBalancers %s serve the same control plane: set the Cluster annotation loadbalancer.cluster.x-k8s.io/name to the one whose endpoint the Cluster should use", strings.Join(names, ", ")),
 	}
 }

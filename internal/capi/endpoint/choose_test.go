@@ -14,17 +14,17 @@ func TestChoose(t *testing.T) {
 		want    string
 		problem string
 	}{
-		"none":                            {nil, "", HostPort{}, "", ""},
-		"none, though one is named":       {nil, "api", HostPort{}, "", ""},
-		"one":                             {[]LoadBalancer{internal}, "", HostPort{}, "internal", ""},
-		"one, and the Cluster has a name": {[]LoadBalancer{internal}, "", test, "internal", ""},
-		"one, and another is named":       {[]LoadBalancer{internal}, "api", HostPort{}, "", ReasonNotPrimary},
-		"the one that is named":           {[]LoadBalancer{internal, external}, "external", vip, "external", ""},
-		"two, and none is named":          {[]LoadBalancer{internal, external}, "", HostPort{}, "", ReasonNoPrimary},
-		"two, and the Cluster has one's":  {[]LoadBalancer{internal, external}, "", vip, "internal", ""},
-		"the other's":                     {[]LoadBalancer{internal, external}, "", elb, "external", ""},
-		"nobody's":                        {[]LoadBalancer{internal, external}, "", test, "", ReasonNoPrimary},
-		"both's":                          {[]LoadBalancer{internal, front("b", vip, HostPort{})}, "", vip, "", ReasonNoPrimary},
+		"none":                                  {nil, "", HostPort{}, "", ""},
+		"none, though one is named":             {nil, "api", HostPort{}, "", ""},
+		"one":                                   {[]LoadBalancer{internal}, "", HostPort{}, "internal", ""},
+		"one, Cluster has a different endpoint": {[]LoadBalancer{internal}, "", test, "internal", ""},
+		"one, and another is named":             {[]LoadBalancer{internal}, "api", HostPort{}, "", ReasonNotPrimary},
+		"the one that is named":                 {[]LoadBalancer{internal, external}, "external", vip, "external", ""},
+		"two, and none is named":                {[]LoadBalancer{internal, external}, "", HostPort{}, "", ReasonNoPrimary},
+		"two, Cluster endpoint matches the allocated address": {[]LoadBalancer{internal, external}, "", vip, "internal", ""},
+		"two, Cluster endpoint matches spec.endpoint":         {[]LoadBalancer{internal, external}, "", elb, "external", ""},
+		"two, neither matches":                                {[]LoadBalancer{internal, external}, "", test, "", ReasonNoPrimary},
+		"two, both match":                                     {[]LoadBalancer{internal, front("b", vip, HostPort{})}, "", vip, "", ReasonNoPrimary},
 	} {
 		got, problem := Choose(c.all, c.named, c.cluster)
 		chosen, reason := "", ""

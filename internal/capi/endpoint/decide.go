@@ -6,62 +6,72 @@ import (
 	"strings"
 )
 
-// Reasons of Problems; each comment says what the user does.
+// Values of Problem.Reason.
 const (
-	// ReasonEndpointConflict: two endpoints of one Cluster differ, and the one in use stays; make them the same, or say by
-	// annotation that the other is meant.
+	// ReasonEndpointConflict: two objects specify different endpoints for a Cluster, which keeps its
+	// current one. Make them match, or set the Cluster annotation fairlead.dev/accept-endpoint.
 	ReasonEndpointConflict = "EndpointConflict"
-	// ReasonNoPrimary: there are several ClusterEndpoints, and not one of them is primary; set spec.primary on one.
+	// ReasonNoPrimary: the Cluster has several ClusterEndpoints but no single primary. Set
+	// spec.primary on exactly one.
 	ReasonNoPrimary = "NoPrimary"
-	// ReasonNotPrimary: the Cluster has another one's endpoint; nothing to do, unless this one is meant.
+	// ReasonNotPrimary: the Cluster gets its endpoint from another object. No action is needed unless
+	// it should use this one.
 	ReasonNotPrimary = "NotPrimary"
-	// ReasonEndpointIncomplete: host or port of an endpoint is missing; add it, or take both away.
+	// ReasonEndpointIncomplete: the endpoint has only a host or only a port. Set both or neither.
 	ReasonEndpointIncomplete = "EndpointIncomplete"
-	// ReasonInfraCompetes: the InfraCluster makes an endpoint of its own; switch that off in the field that the message names.
+	// ReasonInfraCompetes: the InfraCluster creates its own endpoint. Disable that with the field
+	// named in the message.
 	ReasonInfraCompetes = "InfraCompetes"
-	// ReasonInfraDiffers: the InfraCluster has another endpoint than the Cluster; make them the same.
+	// ReasonInfraDiffers: the InfraCluster and the Cluster have different endpoints. Make them match.
 	ReasonInfraDiffers = "InfraDiffers"
-	// ReasonLBMatchesConfig: the load balancer outside exists with another endpoint than the LoadBalancer's; make them the same.
+	// ReasonLBMatchesConfig: the external load balancer already exists, and its endpoint differs from
+	// the LoadBalancer's. Make them match.
 	ReasonLBMatchesConfig = "LBMatchesConfig"
-	// ReasonLegacyEndpoint: the endpoint comes from the InfraCluster, a way that is to end; make a ClusterEndpoint of it.
+	// ReasonLegacyEndpoint: the endpoint comes from the InfraCluster, which is the legacy mechanism.
+	// Create a ClusterEndpoint for it.
 	ReasonLegacyEndpoint = "LegacyEndpoint"
 )
 
-// Problem is what somebody should see to: cause, then fix.
+// Problem describes a misconfiguration. Its message gives the cause, followed by the fix.
 type Problem struct {
 	Reason, Message string
-	// Of is whose endpoint it speaks of, where that isn't the Cluster's or a ClusterEndpoint's.
+	// Source is the object whose endpoint has the problem. It is empty for a Cluster or
+	// ClusterEndpoint.
 	Of Source
 }
 
-// Generated is a ClusterEndpoint that we keep.
+// Generated describes the ClusterEndpoint that the controller generates for a Cluster.
 type Generated struct {
 	HostPort
-	// Source owns it.
+	// Source is the object that owns the ClusterEndpoint.
 	Source Source
 }
 
-// Plan is what is to be written. A zero HostPort: nothing.
+// Plan lists the writes that the controller must perform. A zero HostPort means no write.
 type Plan struct {
-	// Generated ClusterEndpoint as it is to be; nil: there is to be none. It is written before the Cluster.
+	// Generated is the desired generated ClusterEndpoint, or nil if none should exist. It must be
+	// written before the Cluster.
 	Generated *Generated
-	// Primary is the name of the ClusterEndpoint that somebody made and that counts.
+	// Primary is the name of the user-created ClusterEndpoint that is in effect.
 	Primary string
-	// Cluster's spec.controlPlaneEndpoint, host and port in one write that fails if the Cluster has changed.
+	// Cluster is the Cluster's new spec.controlPlaneEndpoint. Host and port must be set in a single
+	// write with optimistic locking.
 	Cluster HostPort
-	// Restores: the Cluster had that before.
+	// Restores is true if the plan restores an endpoint that was cleared from the Cluster.
 	Restores bool
-	// InfraCluster's spec.controlPlaneEndpoint, written when the Cluster has it.
+	// InfraCluster is the InfraCluster's new spec.controlPlaneEndpoint. It is set only after the
+	// Cluster has the endpoint.
 	InfraCluster HostPort
-	// LoadBalancer's spec.endpoint.
+	// LoadBalancer is the LoadBalancer's new spec.endpoint.
 	LoadBalancer HostPort
-	// Provider kind's spec.endpoint.
+	// Provider is the provider object's new spec.endpoint.
 	Provider HostPort
-	// ProviderMayStart: the provider kind may do something outside, for its endpoint is settled as far as it will be.
+	// ProviderMayStart is true if no endpoint remains to be copied to the provider object, so the
+	// provider may create external resources.
 	ProviderMayStart bool
-	// Waits is what is waited for; empty: nothing.
+	// WaitReason explains why the endpoint cannot be published yet, or is empty.
 	Waits string
-	// Problems, sorted by reason.
+	// Problems is sorted by reason.
 	Problems []Problem
 }
 
@@ -73,7 +83,7 @@ func (p *Plan) problemOf(of Source, reason, format string, args ...any) {
 	p.Problems = append(p.Problems, Problem{Reason: reason, Message: fmt.Sprintf(format, args...), Of: of})
 }
 
-// Decide says who is to be told which endpoint.
+// Decide computes the endpoint to write to each object.
 func Decide(f Facts) Plan {
 	var p Plan
 	gen := f.generated()
@@ -98,7 +108,7 @@ func Decide(f Facts) Plan {
 	return p
 }
 
-// primary is the ClusterEndpoint that somebody made and that counts; nil: none.
+// primary returns the user-created ClusterEndpoint that is in effect, or nil if there is none.
 func (f *Facts) primary(p *Plan) *ClusterEndpoint {
 	all := f.explicit()
 	if len(all) > 1 {
@@ -108,7 +118,7 @@ func (f *Facts) primary(p *Plan) *ClusterEndpoint {
 			for _, e := range all {
 				names = append(names, e.Name)
 			}
-			p.problem(ReasonNoPrimary, "%d of the ClusterEndpoints %s say that they are primary: set spec.primary on just one", len(marked), strings.Join(names, ", "))
+			p.problem(ReasonNoPrimary, "%d of the ClusterEndpoints %s are marked as primary: set spec.primary on exactly one", len(marked), strings.Join(names, ", "))
 			return nil
 		}
 		all = marked
@@ -120,12 +130,13 @@ func (f *Facts) primary(p *Plan) *ClusterEndpoint {
 	return &all[0]
 }
 
-// wanted is the endpoint that the Cluster is to have; empty: nobody has said, or what was said isn't there yet.
+// desired returns the endpoint that the Cluster should have, or the zero value if none is available
+// yet.
 func (f *Facts) wanted(p *Plan, primary *ClusterEndpoint) HostPort {
 	gen, l := f.generated(), f.LoadBalancer
 	if primary != nil && primary.Lacks != nil {
 		p.Problems = append(p.Problems, *primary.Lacks)
-		p.Waits = fmt.Sprintf("ClusterEndpoint %s goes before it, and its Service gives no host and port yet", primary.Name)
+		p.Waits = fmt.Sprintf("waiting for the Service of ClusterEndpoint %s, which takes precedence, to provide a host and port", primary.Name)
 	}
 	switch {
 	case primary != nil && primary.Lacks == nil:
@@ -133,18 +144,18 @@ func (f *Facts) wanted(p *Plan, primary *ClusterEndpoint) HostPort {
 	case f.Cluster.Whole():
 		return f.Cluster
 	case primary == nil && len(f.explicit()) > 1:
-		return HostPort{} // somebody is about to say which
+		return HostPort{} // Wait for the user to choose a primary.
 	case gen != nil && gen.Whole() && f.had(gen):
-		p.Restores = true // somebody replaced the Cluster, and wiped what was surfaced
+		p.Restores = true // Replacing the Cluster object cleared its endpoint.
 		return gen.HostPort
 	case l == nil, primary != nil:
 		return HostPort{}
 	case l.Spec.Empty() && l.Granted.Empty():
 		p.Waits = fmt.Sprintf("LoadBalancer %s has no address yet", l.Name)
 	case !l.Up:
-		p.Waits = fmt.Sprintf("LoadBalancer %s is not served yet", l.Name)
+		p.Waits = fmt.Sprintf("LoadBalancer %s is not programmed yet", l.Name)
 	case l.Unsure != "":
-		p.Waits = fmt.Sprintf("that LoadBalancer %s is served isn't sure: %s", l.Name, l.Unsure)
+		p.Waits = fmt.Sprintf("cannot verify that LoadBalancer %s is programmed: %s", l.Name, l.Unsure)
 	case l.Spec.Whole():
 		return l.Spec
 	case l.Spec.Empty():
@@ -153,11 +164,12 @@ func (f *Facts) wanted(p *Plan, primary *ClusterEndpoint) HostPort {
 	return HostPort{}
 }
 
-// surface brings the wanted endpoint to the Cluster, if that may be, and returns the one that the Cluster then has.
+// publish plans to write the desired endpoint to the Cluster if that is allowed. It returns the
+// endpoint that the Cluster will have afterward.
 func (f *Facts) surface(p *Plan, wanted HostPort, explicit bool) HostPort {
 	switch {
 	case !f.Cluster.Whole() && !f.Cluster.Empty() && !wanted.completes(f.Cluster):
-		p.problem(ReasonEndpointIncomplete, "the Cluster's spec.controlPlaneEndpoint has host %q and port %d, which is no endpoint%s: set both, or neither", f.Cluster.Host, f.Cluster.Port, other(wanted))
+		p.problem(ReasonEndpointIncomplete, "the Cluster's spec.controlPlaneEndpoint (host %q, port %d) is incomplete%s: set both fields or neither", f.Cluster.Host, f.Cluster.Port, other(wanted))
 		return HostPort{}
 	case !wanted.Whole():
 		return HostPort{}
@@ -170,18 +182,19 @@ func (f *Facts) surface(p *Plan, wanted HostPort, explicit bool) HostPort {
 		p.Cluster = wanted
 		return wanted
 	}
-	p.problem(ReasonEndpointConflict, "the Cluster has %s, which kubeconfigs and nodes use, and its ClusterEndpoint %s says %s: make them the same, or accept %s by annotation", f.Cluster, p.Primary, wanted, wanted)
+	p.problem(ReasonEndpointConflict, "kubeconfigs and nodes already use the Cluster's endpoint %s, but ClusterEndpoint %s specifies %s: make them match, or set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, wanted, wanted)
 	return f.Cluster
 }
 
 func other(h HostPort) string {
 	if h.Whole() {
-		return fmt.Sprintf(", and isn't a part of %s either", h)
+		return fmt.Sprintf(" and does not match %s", h)
 	}
 	return ""
 }
 
-// generate keeps a ClusterEndpoint that mirrors the Cluster, where nobody made one, or the one that counts has no host and port now.
+// generate plans a ClusterEndpoint that mirrors the Cluster's endpoint. It is needed while no
+// user-created ClusterEndpoint provides a host and port.
 func (f *Facts) generate(p *Plan, value HostPort) {
 	if !value.Whole() {
 		return
@@ -189,22 +202,23 @@ func (f *Facts) generate(p *Plan, value HostPort) {
 	source := f.source(value)
 	p.Generated = &Generated{value, source}
 	if source == FromInfraCluster {
-		from := "the InfraCluster" // which may be gone, or not to be read
+		from := "the InfraCluster" // The object may be deleted or unreadable.
 		if i := f.InfraCluster; i != nil {
 			from = i.Kind + " " + i.Name
 		}
-		p.problem(ReasonLegacyEndpoint, "the endpoint %s comes from spec.controlPlaneEndpoint of %s, a way that is to end: have its provider make a ClusterEndpoint, or make one", value, from)
+		p.problem(ReasonLegacyEndpoint, "endpoint %s comes from the legacy field spec.controlPlaneEndpoint of %s: create a ClusterEndpoint, or use a provider that creates one", value, from)
 	}
 }
 
-// source is what an endpoint came from. What was said once stays: later the same endpoint is on all of them.
+// source returns the object that supplied an endpoint. It prefers the recorded source, because all
+// objects have the same endpoint once it has been propagated.
 func (f *Facts) source(value HostPort) Source {
 	gen := f.generated()
 	switch {
 	case gen != nil && gen.Same(value) && gen.Source != "":
 		return gen.Source
 	case !f.Cluster.Whole(), f.LoadBalancer != nil && f.LoadBalancer.Granted.Same(value):
-		return FromLoadBalancer // where the Cluster hasn't one, who else
+		return FromLoadBalancer // This is the only possible source if the Cluster has no endpoint.
 	case f.InfraCluster != nil && f.InfraCluster.Endpoint.Same(value):
 		return FromInfraCluster
 	case f.ControlPlane.Same(value):
@@ -213,7 +227,8 @@ func (f *Facts) source(value HostPort) Source {
 	return FromCluster
 }
 
-// pushToLoadBalancer fills an empty spec.endpoint; another one is an error.
+// pushToLoadBalancer fills in the LoadBalancer's spec.endpoint, or reports a conflict if it has a
+// different value.
 func (f *Facts) pushToLoadBalancer(p *Plan, value HostPort) {
 	l := f.LoadBalancer
 	switch {
@@ -221,11 +236,12 @@ func (f *Facts) pushToLoadBalancer(p *Plan, value HostPort) {
 	case l.Spec.Empty() || value.completes(l.Spec):
 		p.LoadBalancer = value
 	default:
-		p.problemOf(FromLoadBalancer, ReasonEndpointConflict, "the Cluster has %s, and its LoadBalancer %s has %s: make them the same, or move the LoadBalancer's to spec.alternateEndpoints", value, l.Name, l.Spec)
+		p.problemOf(FromLoadBalancer, ReasonEndpointConflict, "the Cluster's endpoint is %s, but LoadBalancer %s has spec.endpoint %s: make them match, or move that value to spec.alternateEndpoints", value, l.Name, l.Spec)
 	}
 }
 
-// pushToProvider is the gate: the provider kind does nothing outside before it has been told what was said elsewhere.
+// pushToProvider copies the LoadBalancer's endpoint to the provider object. The provider may not
+// start until the copy is done.
 func (f *Facts) pushToProvider(p *Plan) {
 	l := f.LoadBalancer
 	if l == nil || l.Provider == nil {
@@ -240,29 +256,30 @@ func (f *Facts) pushToProvider(p *Plan) {
 		p.ProviderMayStart = true
 	case v.Exists && v.Spec.Whole():
 		p.ProviderMayStart = true
-		p.problemOf(FromLoadBalancer, ReasonLBMatchesConfig, "the load balancer outside exists with %s, and LoadBalancer %s has %s: make them the same", v.Spec, l.Name, said)
+		p.problemOf(FromLoadBalancer, ReasonLBMatchesConfig, "the external load balancer already has endpoint %s, but LoadBalancer %s specifies %s: make them match", v.Spec, l.Name, said)
 	default:
 		p.Provider = said
 	}
 }
 
-// pushToInfraCluster tells an InfraCluster that would wait for ever, or make an endpoint of its own.
+// pushToInfraCluster copies the endpoint to an InfraCluster that would otherwise wait forever or
+// create its own.
 func (f *Facts) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 	i := f.InfraCluster
 	if i == nil || !value.Whole() || !explicit && f.LoadBalancer == nil {
-		return // what nobody asked us for is left alone
+		return // Fairlead does not provide an endpoint for this InfraCluster.
 	}
 	push := PushFor(i.Group, i.Kind)
 	missing := push.Missing(i.Spec)
 	switch {
 	case push.Policy == Competes:
-		p.problemOf(FromInfraCluster, ReasonInfraCompetes, "%s %s always makes a load balancer and an endpoint of its own: use %s as a further endpoint, or another infrastructure", i.Kind, i.Name, value)
+		p.problemOf(FromInfraCluster, ReasonInfraCompetes, "%s %s always creates its own load balancer and endpoint: use %s as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
 	case push.Policy != Tell || i.Endpoint.Same(value):
 	case len(missing) > 0:
-		p.problemOf(FromInfraCluster, ReasonInfraCompetes, "%s %s makes an endpoint of its own: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
+		p.problemOf(FromInfraCluster, ReasonInfraCompetes, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
 	case i.Endpoint.Whole():
-		p.problemOf(FromInfraCluster, ReasonInfraDiffers, "the Cluster has %s, and %s %s has %s: make them the same", value, i.Kind, i.Name, i.Endpoint)
-	case p.Cluster.Empty(): // the Cluster first: Cluster API takes over what an InfraCluster says
+		p.problemOf(FromInfraCluster, ReasonInfraDiffers, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
+	case p.Cluster.Empty(): // Update the Cluster first, or Cluster API copies the InfraCluster's endpoint to it.
 		p.InfraCluster = value
 	}
 }

@@ -23,46 +23,46 @@ func TestPrecedence(t *testing.T) {
 	for name, c := range map[string]struct {
 		facts    Facts
 		cluster  HostPort
-		mirrored HostPort // of the generated one; zero: there is none
-		told     HostPort // the InfraCluster
+		mirrored HostPort // endpoint of the generated ClusterEndpoint, if any
+		told     HostPort
 		problems string
 	}{
-		"nothing":                                          {Facts{}, HostPort{}, HostPort{}, HostPort{}, ""},
-		"a generated one follows the Cluster":              {Facts{Cluster: test, Endpoints: []ClusterEndpoint{mirror(elb, FromCluster)}}, test, test, HostPort{}, ""},
-		"a generated one goes when another comes":          {Facts{Cluster: test, Endpoints: []ClusterEndpoint{mirror(test, FromCluster), explicit("a", test, false)}}, test, HostPort{}, HostPort{}, ""},
-		"an explicit one before it is in use":              {Facts{Cluster: test, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
-		"an explicit one while another is in use":          {Facts{Cluster: test, InUse: true, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, test, HostPort{}, HostPort{}, ReasonEndpointConflict},
-		"the same, and it is accepted":                     {Facts{Cluster: test, InUse: true, Accepted: elb, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
-		"the same, and another is accepted":                {Facts{Cluster: test, InUse: true, Accepted: vip, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, test, HostPort{}, HostPort{}, ReasonEndpointConflict},
-		"in use, and nothing to overwrite":                 {Facts{InUse: true, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
-		"of two the primary":                               {Facts{Endpoints: []ClusterEndpoint{explicit("a", elb, false), explicit("b", test, true)}}, test, HostPort{}, HostPort{}, ""},
-		"of two none is primary":                           {Facts{LoadBalancer: lb(up), Endpoints: []ClusterEndpoint{explicit("a", elb, false), explicit("b", test, false)}}, HostPort{}, HostPort{}, HostPort{}, ReasonNoPrimary},
-		"of two both are":                                  {Facts{Cluster: vip, Endpoints: []ClusterEndpoint{explicit("a", elb, true), explicit("b", test, true)}}, vip, HostPort{}, HostPort{}, ReasonNoPrimary},
-		"one without host counts for none":                 {Facts{LoadBalancer: lb(up), Endpoints: []ClusterEndpoint{explicit("a", HostPort{}, true)}}, vip, vip, HostPort{}, ""},
-		"an explicit one before the LoadBalancer's":        {Facts{LoadBalancer: lb(up), Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
-		"an explicit one against the LoadBalancer's":       {Facts{LoadBalancer: lb(up, spec(test)), Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ReasonEndpointConflict},
-		"the Cluster was replaced, and is restored":        {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromCluster)}, LoadBalancer: lb(up)}, test, test, HostPort{}, ""},
-		"what it had is restored, and not what is granted": {Facts{Endpoints: []ClusterEndpoint{{Name: "my-cluster", HostPort: test, Generated: true, Source: FromLoadBalancer, Surfaced: true}}, LoadBalancer: lb(up)}, test, test, HostPort{}, ""},
-		"what it never had isn't restored":                 {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up)}, vip, vip, HostPort{}, ""},
-		"nor without its LoadBalancer":                     {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}}, HostPort{}, HostPort{}, HostPort{}, ""},
-		"what it never had, paused":                        {Facts{Still: "the Cluster is paused", Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up)}, HostPort{}, test, HostPort{}, ""},
-		"there is a kubeconfig, so it had it":              {Facts{Kubeconfig: true, Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up)}, test, test, HostPort{}, ""},
-		"the LoadBalancer was told, so it had it":          {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up, spec(test))}, test, test, HostPort{}, ""},
-		"an InfraCluster's, which can't be read now":       {Facts{Cluster: test, Endpoints: []ClusterEndpoint{mirror(test, FromInfraCluster)}}, test, test, HostPort{}, ReasonLegacyEndpoint},
-		"half an endpoint, which is completed":             {Facts{Cluster: HostPort{Host: "192.0.2.7"}, LoadBalancer: lb(up)}, vip, vip, HostPort{}, ""},
-		"half an endpoint of another":                      {Facts{Cluster: HostPort{Host: "api.example.com"}, LoadBalancer: lb(up)}, HostPort{Host: "api.example.com"}, HostPort{}, HostPort{}, ReasonEndpointIncomplete},
-		"half an endpoint, and nothing to complete it":     {Facts{Cluster: HostPort{Port: 6443}}, HostPort{Port: 6443}, HostPort{}, HostPort{}, ReasonEndpointIncomplete},
-		"paused":                                        {Facts{Still: "the Cluster is paused", LoadBalancer: lb(up)}, HostPort{}, HostPort{}, HostPort{}, ""},
-		"paused, and what was generated stays":          {Facts{Still: "the Cluster is paused", Cluster: test, Endpoints: []ClusterEndpoint{mirror(vip, FromLoadBalancer)}}, test, vip, HostPort{}, ""},
-		"an InfraCluster that must be told":             {Facts{LoadBalancer: lb(up), InfraCluster: metal(HostPort{})}, vip, vip, vip, ""},
-		"an InfraCluster that says another":             {Facts{LoadBalancer: lb(up), InfraCluster: metal(infra)}, vip, vip, infra, ReasonInfraDiffers},
-		"an InfraCluster whose switch is off":           {Facts{LoadBalancer: lb(up), InfraCluster: aws("disabled")}, vip, vip, vip, ""},
-		"an InfraCluster whose switch is on":            {Facts{LoadBalancer: lb(up), InfraCluster: aws("nlb")}, vip, vip, HostPort{}, ReasonInfraCompetes},
-		"an InfraCluster whose switch isn't set":        {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "AWSCluster"}}, vip, vip, HostPort{}, ReasonInfraCompetes},
-		"an InfraCluster that must not be told":         {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "DevCluster", Endpoint: infra}}, vip, vip, infra, ""},
-		"an InfraCluster that always competes":          {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "GCPCluster"}}, vip, vip, HostPort{}, ReasonInfraCompetes},
-		"an InfraCluster of which nothing is known":     {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "FooCluster"}}, vip, vip, HostPort{}, ""},
-		"one that has the name of another group's kind": {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: "example.com", Kind: "Metal3Cluster"}}, vip, vip, HostPort{}, ""},
+		"nothing":                                        {Facts{}, HostPort{}, HostPort{}, HostPort{}, ""},
+		"generated endpoint follows the Cluster":         {Facts{Cluster: test, Endpoints: []ClusterEndpoint{mirror(elb, FromCluster)}}, test, test, HostPort{}, ""},
+		"explicit endpoint replaces the generated one":   {Facts{Cluster: test, Endpoints: []ClusterEndpoint{mirror(test, FromCluster), explicit("a", test, false)}}, test, HostPort{}, HostPort{}, ""},
+		"explicit endpoint overrides an unused one":      {Facts{Cluster: test, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
+		"explicit endpoint conflicts with one in use":    {Facts{Cluster: test, InUse: true, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, test, HostPort{}, HostPort{}, ReasonEndpointConflict},
+		"conflicting endpoint is accepted":               {Facts{Cluster: test, InUse: true, Accepted: elb, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
+		"unrelated endpoint is accepted":                 {Facts{Cluster: test, InUse: true, Accepted: vip, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, test, HostPort{}, HostPort{}, ReasonEndpointConflict},
+		"in use, but the Cluster has no endpoint":        {Facts{InUse: true, Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
+		"two endpoints, one primary":                     {Facts{Endpoints: []ClusterEndpoint{explicit("a", elb, false), explicit("b", test, true)}}, test, HostPort{}, HostPort{}, ""},
+		"two endpoints, no primary":                      {Facts{LoadBalancer: lb(up), Endpoints: []ClusterEndpoint{explicit("a", elb, false), explicit("b", test, false)}}, HostPort{}, HostPort{}, HostPort{}, ReasonNoPrimary},
+		"two endpoints, both primary":                    {Facts{Cluster: vip, Endpoints: []ClusterEndpoint{explicit("a", elb, true), explicit("b", test, true)}}, vip, HostPort{}, HostPort{}, ReasonNoPrimary},
+		"endpoint without a host is ignored":             {Facts{LoadBalancer: lb(up), Endpoints: []ClusterEndpoint{explicit("a", HostPort{}, true)}}, vip, vip, HostPort{}, ""},
+		"explicit endpoint overrides allocated address":  {Facts{LoadBalancer: lb(up), Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ""},
+		"explicit endpoint conflicts with LoadBalancer":  {Facts{LoadBalancer: lb(up, spec(test)), Endpoints: []ClusterEndpoint{explicit("a", elb, false)}}, elb, HostPort{}, HostPort{}, ReasonEndpointConflict},
+		"cleared endpoint is restored":                   {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromCluster)}, LoadBalancer: lb(up)}, test, test, HostPort{}, ""},
+		"published endpoint overrides allocated address": {Facts{Endpoints: []ClusterEndpoint{{Name: "my-cluster", HostPort: test, Generated: true, Source: FromLoadBalancer, Surfaced: true}}, LoadBalancer: lb(up)}, test, test, HostPort{}, ""},
+		"unpublished endpoint is not restored":           {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up)}, vip, vip, HostPort{}, ""},
+		"unpublished endpoint without a LoadBalancer":    {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}}, HostPort{}, HostPort{}, HostPort{}, ""},
+		"unpublished endpoint while paused":              {Facts{Still: "the Cluster is paused", Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up)}, HostPort{}, test, HostPort{}, ""},
+		"restored if a kubeconfig exists":                {Facts{Kubeconfig: true, Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up)}, test, test, HostPort{}, ""},
+		"restored if the LoadBalancer has the endpoint":  {Facts{Endpoints: []ClusterEndpoint{mirror(test, FromLoadBalancer)}, LoadBalancer: lb(up, spec(test))}, test, test, HostPort{}, ""},
+		"endpoint from an unreadable InfraCluster":       {Facts{Cluster: test, Endpoints: []ClusterEndpoint{mirror(test, FromInfraCluster)}}, test, test, HostPort{}, ReasonLegacyEndpoint},
+		"partial endpoint is completed":                  {Facts{Cluster: HostPort{Host: "192.0.2.7"}, LoadBalancer: lb(up)}, vip, vip, HostPort{}, ""},
+		"partial endpoint does not match":                {Facts{Cluster: HostPort{Host: "api.example.com"}, LoadBalancer: lb(up)}, HostPort{Host: "api.example.com"}, HostPort{}, HostPort{}, ReasonEndpointIncomplete},
+		"partial endpoint without a LoadBalancer":        {Facts{Cluster: HostPort{Port: 6443}}, HostPort{Port: 6443}, HostPort{}, HostPort{}, ReasonEndpointIncomplete},
+		"paused": {Facts{Still: "the Cluster is paused", LoadBalancer: lb(up)}, HostPort{}, HostPort{}, HostPort{}, ""},
+		"generated endpoint is kept while paused":     {Facts{Still: "the Cluster is paused", Cluster: test, Endpoints: []ClusterEndpoint{mirror(vip, FromLoadBalancer)}}, test, vip, HostPort{}, ""},
+		"InfraCluster requires the endpoint":          {Facts{LoadBalancer: lb(up), InfraCluster: metal(HostPort{})}, vip, vip, vip, ""},
+		"InfraCluster has a different endpoint":       {Facts{LoadBalancer: lb(up), InfraCluster: metal(infra)}, vip, vip, infra, ReasonInfraDiffers},
+		"InfraCluster load balancer is disabled":      {Facts{LoadBalancer: lb(up), InfraCluster: aws("disabled")}, vip, vip, vip, ""},
+		"InfraCluster load balancer is enabled":       {Facts{LoadBalancer: lb(up), InfraCluster: aws("nlb")}, vip, vip, HostPort{}, ReasonInfraCompetes},
+		"InfraCluster load balancer is on by default": {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "AWSCluster"}}, vip, vip, HostPort{}, ReasonInfraCompetes},
+		"InfraCluster must not be written":            {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "DevCluster", Endpoint: infra}}, vip, vip, infra, ""},
+		"InfraCluster always creates an endpoint":     {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "GCPCluster"}}, vip, vip, HostPort{}, ReasonInfraCompetes},
+		"unknown InfraCluster kind":                   {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "FooCluster"}}, vip, vip, HostPort{}, ""},
+		"known kind name in another API group":        {Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: "example.com", Kind: "Metal3Cluster"}}, vip, vip, HostPort{}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, p := rest(t, c.facts)
@@ -78,14 +78,14 @@ func TestPrecedence(t *testing.T) {
 			is(t, "problems", strings.Join(reasons(p), ","), c.problems)
 			for _, x := range p.Problems {
 				if !strings.Contains(x.Message, ": ") {
-					t.Errorf("%q says no fix", x.Message)
+					t.Errorf("message %q does not suggest a fix", x.Message)
 				}
 			}
 		})
 	}
 }
 
-// What an endpoint came from stays, though others have it too by then.
+// The recorded source does not change after the endpoint is copied to other objects.
 func TestTheSourceStays(t *testing.T) {
 	f, _ := rest(t, Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}})
 	f.LoadBalancer = nil
@@ -95,7 +95,8 @@ func TestTheSourceStays(t *testing.T) {
 	is(t, "problems", reasons(p), []string(nil))
 }
 
-// The InfraCluster is told when the Cluster has it: Cluster API takes over what an InfraCluster says.
+// The order matters because Cluster API copies an InfraCluster's endpoint to a Cluster that has
+// none.
 func TestTheClusterComesFirst(t *testing.T) {
 	f := Facts{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}}
 	p := Decide(f)
@@ -104,18 +105,17 @@ func TestTheClusterComesFirst(t *testing.T) {
 	is(t, "the InfraCluster", Decide(act(f, p)).InfraCluster, vip)
 }
 
-// A conflict names both endpoints, and says how to go on.
 func TestAConflictNamesBothEndpoints(t *testing.T) {
 	_, p := rest(t, Facts{Cluster: test, InUse: true, Endpoints: []ClusterEndpoint{{Name: "a", HostPort: elb}}})
 	for _, want := range []string{test.String(), elb.String(), "ClusterEndpoint a", "annotation"} {
 		if !strings.Contains(p.Problems[0].Message, want) {
-			t.Errorf("%q doesn't say %q", p.Problems[0].Message, want)
+			t.Errorf("message %q does not contain %q", p.Problems[0].Message, want)
 		}
 	}
 }
 
-// Whatever there is: an endpoint in use is never overwritten unless that was accepted, no half one is written, what was
-// written once isn't written again, and all comes to rest.
+// For any input, Decide never writes an incomplete endpoint, never overwrites an endpoint in use
+// without approval, and eventually stops writing.
 func TestEndpointsComeToRest(t *testing.T) {
 	some := []HostPort{{}, test, vip, elb, infra, {Host: "half.example.com"}, {Port: 6443}}
 	rapid.Check(t, func(t *rapid.T) {
@@ -149,28 +149,28 @@ func TestEndpointsComeToRest(t *testing.T) {
 			p := Decide(f)
 			for what, w := range map[string]HostPort{"Cluster": p.Cluster, "InfraCluster": p.InfraCluster, "LoadBalancer": p.LoadBalancer, "provider": p.Provider} {
 				if !w.Empty() && !w.Whole() {
-					t.Fatalf("half an endpoint is written to the %s: %+v", what, w)
+					t.Fatalf("plan writes an incomplete endpoint to the %s: %+v", what, w)
 				}
 				if !w.Empty() && f.Still != "" {
-					t.Fatalf("the %s is written while nothing may be", what)
+					t.Fatalf("plan writes to the %s while paused", what)
 				}
 			}
 			if before.Whole() && f.InUse && p.Cluster.Whole() && !p.Cluster.Same(f.Accepted) {
-				t.Fatalf("%s is in use, and overwritten by %s", before, p.Cluster)
+				t.Fatalf("plan overwrites endpoint %s, which is in use, with %s", before, p.Cluster)
 			}
 			if p.InfraCluster.Whole() && p.Cluster.Whole() {
-				t.Fatal("the InfraCluster is told before the Cluster has it")
+				t.Fatal("plan updates the InfraCluster before the Cluster has the endpoint")
 			}
 			if p.InfraCluster.Whole() && (f.InfraCluster.Endpoint.Whole() || PushFor(f.InfraCluster.Group, f.InfraCluster.Kind).Policy != Tell) {
-				t.Fatalf("the InfraCluster is told %s: %+v", p.InfraCluster, f.InfraCluster)
+				t.Fatalf("unexpected write of %s to InfraCluster %+v", p.InfraCluster, f.InfraCluster)
 			}
 			if l := f.LoadBalancer; l != nil && l.Provider != nil && p.ProviderMayStart && l.Spec.Whole() && !l.Provider.Exists && !l.Provider.Spec.Same(l.Spec) {
-				t.Fatalf("the provider kind may start with %s, and the LoadBalancer says %s", l.Provider.Spec, l.Spec)
+				t.Fatalf("provider may start with endpoint %s, want the LoadBalancer's endpoint %s", l.Provider.Spec, l.Spec)
 			}
 			f = act(f, p)
 		}
 		if p := Decide(f); p.Cluster.Whole() || p.InfraCluster.Whole() || p.LoadBalancer.Whole() || p.Provider.Whole() {
-			t.Fatalf("it doesn't come to rest: %+v", p)
+			t.Fatalf("plan did not converge: %+v", p)
 		}
 	})
 }
@@ -185,11 +185,11 @@ func TestParse(t *testing.T) {
 			t.Errorf("%q: %+v, %v", in, got, err)
 		}
 		if want.Whole() && got.String() != in {
-			t.Errorf("%q is written as %q", in, got)
+			t.Errorf("Parse(%q).String() = %q, want the input", in, got)
 		}
 	}
 	if !(HostPort{"fd00::7", 1}).Same(HostPort{"fd00:0::7", 1}) || (HostPort{"a", 1}).Same(HostPort{"a", 2}) {
-		t.Error("what is the same is told wrongly")
+		t.Error("Equivalent must ignore IP address notation and compare ports")
 	}
 }
 

@@ -1,22 +1,25 @@
-// Package endpoint turns what is known of a Cluster's endpoint into who is to be told which:
+// Package endpoint decides a Cluster's control plane endpoint and which objects to write it to. It
+// performs no I/O.
 //
-//	people ─▶ (Service ─▶) ClusterEndpoint ──────────┐
-//	provider kind ─▶ LoadBalancer ─▶ (generated one) ─┼─▶ Cluster.spec.controlPlaneEndpoint ─▶ InfraCluster, where it must be told
-//	people, Cluster API ─▶ Cluster ─▶ (generated one) ┘        │
-//	                                                           └─▶ LoadBalancer.spec.endpoint ─▶ provider kind
+//	ClusterEndpoint (user-created or generated)
+//	  └─▶ Cluster.spec.controlPlaneEndpoint
+//	        ├─▶ InfraCluster, if its kind requires an endpoint
+//	        └─▶ LoadBalancer.spec.endpoint ─▶ provider object
 //
-// It is pure. The rules are those of two proposals for Cluster API, on a Cluster API that knows neither:
+// The rules come from the Cluster API proposals for load balancers and flexible managed endpoints:
 //
-//   - Generic kinds take precedence over infrastructure (load balancer proposal, "pushing and pulling"): what a Cluster says
-//     fills an empty LoadBalancer, and that the provider kind, before that does anything outside. What nobody has said is
-//     pulled up. A Cluster and its LoadBalancer that differ are an error; a LoadBalancer and its provider kind are settled by
-//     the LoadBalancer until there is something outside.
-//   - A ClusterEndpoint that somebody made takes precedence over what an InfraCluster says (flexible managed endpoints). Where
-//     there is none, one is generated that mirrors the Cluster, owned by what the endpoint came from; it goes when another comes.
-//     A lone ClusterEndpoint is primary, whatever its type; of several the one that says so.
-//   - The endpoint is surfaced as soon as its frontend exists, before any member is healthy: a control plane's first Machine
-//     waits for it.
-//   - Once a kubeconfig or a Machine was made from an endpoint, another one is never written silently: both are named, and
-//     somebody says by annotation that the other is meant. An endpoint is in certificates, kubeconfigs and kubelets' files.
-//   - Host and port go together: Cluster API wipes a half endpoint.
+//   - The Cluster's endpoint is copied to a LoadBalancer that has none, and then to the provider
+//     object, before the provider creates anything. If the Cluster has no endpoint, it gets the
+//     LoadBalancer's.
+//   - A mismatch between Cluster and LoadBalancer is an error. The LoadBalancer overrides its
+//     provider object until the external load balancer exists.
+//   - A user-created ClusterEndpoint takes precedence over the InfraCluster. A single one is always
+//     primary. If there are several, exactly one must set spec.primary.
+//   - Until a user creates a ClusterEndpoint, a generated one mirrors the Cluster. Its owner is the
+//     object that supplied the endpoint.
+//   - The endpoint is published as soon as the frontend exists, before any target is healthy,
+//     because the first control plane Machine waits for it.
+//   - Once a kubeconfig or Machine uses the endpoint, a user must accept any change with an
+//     annotation. The endpoint is embedded in certificates, kubeconfigs and kubelet configuration.
+//   - Host and port are written together, because Cluster API clears an incomplete endpoint.
 package endpoint

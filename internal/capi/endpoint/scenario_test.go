@@ -12,7 +12,7 @@ var (
 	infra = HostPort{"10.40.85.102", 1234}
 )
 
-// act writes what a plan says, as the controllers do.
+// applyPlan simulates the controller's writes.
 func act(f Facts, p Plan) Facts {
 	if p.Cluster.Whole() {
 		f.Cluster = p.Cluster
@@ -40,7 +40,7 @@ func act(f Facts, p Plan) Facts {
 	return f
 }
 
-// rest acts until nothing more is to be written.
+// converge applies plans until the state stops changing.
 func rest(t testing.TB, f Facts) (Facts, Plan) {
 	t.Helper()
 	for range 6 {
@@ -51,7 +51,7 @@ func rest(t testing.TB, f Facts) (Facts, Plan) {
 		}
 		f = next
 	}
-	t.Fatalf("it doesn't come to rest: %+v, %+v", f, Decide(f))
+	t.Fatalf("plan did not converge: input %+v, plan %+v", f, Decide(f))
 	return f, Plan{}
 }
 
@@ -81,76 +81,76 @@ func spec(h HostPort) func(*LoadBalancer) {
 func is(t *testing.T, what string, got, want any) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%s is %+v, not %+v", what, got, want)
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
 	}
 }
 
-// The three scenarios of the Cluster, as the load balancer proposal names them.
+// These are the three Cluster scenarios of the Cluster API load balancer proposal.
 func TestClusterScenarios(t *testing.T) {
 	t.Run("externally managed endpoint and control plane", func(t *testing.T) {
-		// Spec.ControlPlane.Endpoint is non-empty, Spec.ControlPlane.ProviderRef is nil: nothing of the Cluster is touched.
+		// A Cluster with an endpoint and no LoadBalancer is not modified.
 		f, p := rest(t, Facts{Cluster: test, InUse: true})
 		is(t, "the Cluster", f.Cluster, test)
 		is(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
 		is(t, "problems", reasons(p), []string(nil))
 	})
 	t.Run("externally managed endpoint", func(t *testing.T) {
-		// If cp.Spec.Endpoint is empty, set cp.Spec.Endpoint to Spec.ControlPlane.Endpoint: the LoadBalancer stands for it today.
+		// A LoadBalancer without an endpoint gets the Cluster's.
 		f, p := rest(t, Facts{Cluster: test, LoadBalancer: lb(up)})
 		is(t, "the LoadBalancer", f.LoadBalancer.Spec, test)
 		is(t, "the Cluster", f.Cluster, test)
 		is(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
-		// If it is non-empty and is not equal, error.
+		// A different endpoint on the LoadBalancer is a conflict.
 		f, p = rest(t, Facts{Cluster: test, LoadBalancer: lb(up, spec(elb))})
 		is(t, "problems", reasons(p), []string{ReasonEndpointConflict})
 		is(t, "the Cluster", f.Cluster, test)
 		is(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
-		// If it is non-empty and is equal, all is well; and so it is where it is one of several names.
+		// An equivalent endpoint or a matching alternate endpoint is not a conflict.
 		_, p = rest(t, Facts{Cluster: test, LoadBalancer: lb(up, spec(HostPort{"TEST.example.com.", 443}))})
 		is(t, "problems", reasons(p), []string(nil))
 		_, p = rest(t, Facts{Cluster: test, LoadBalancer: lb(up, spec(elb), func(l *LoadBalancer) { l.Alternates = []HostPort{test} })})
 		is(t, "problems", reasons(p), []string(nil))
 	})
 	t.Run("Cluster API managed endpoint", func(t *testing.T) {
-		// If cp.Spec.Endpoint is empty, return early and wait.
+		// The Cluster gets no endpoint until the LoadBalancer is programmed.
 		f, p := rest(t, Facts{LoadBalancer: lb()})
 		is(t, "the Cluster", f.Cluster, HostPort{})
-		is(t, "it waits", p.Waits, "LoadBalancer my-cluster-control-plane-lb has no address yet")
+		is(t, "wait reason", p.Waits, "LoadBalancer my-cluster-control-plane-lb has no address yet")
 		f, p = rest(t, Facts{LoadBalancer: lb(granted)})
 		is(t, "the Cluster", f.Cluster, HostPort{})
-		is(t, "it waits", p.Waits, "LoadBalancer my-cluster-control-plane-lb is not served yet")
-		// As soon as the frontend exists it is surfaced, before any member is healthy.
+		is(t, "wait reason", p.Waits, "LoadBalancer my-cluster-control-plane-lb is not programmed yet")
+		// The endpoint is published as soon as the frontend exists, before any target is healthy.
 		f, p = rest(t, Facts{LoadBalancer: lb(up)})
 		is(t, "the Cluster", f.Cluster, vip)
 		is(t, "the LoadBalancer", f.LoadBalancer.Spec, vip)
 		is(t, "the ClusterEndpoint", *p.Generated, Generated{vip, FromLoadBalancer})
-		is(t, "it waits", p.Waits, "")
+		is(t, "wait reason", p.Waits, "")
 	})
 }
 
-// The two of the LoadBalancer.
+// These are the two LoadBalancer scenarios of the Cluster API load balancer proposal.
 func TestLoadBalancerScenarios(t *testing.T) {
 	t.Run("externally managed endpoint", func(t *testing.T) {
-		// "gate provider load balancer reconciliation when user defined endpoint hasn't yet been pushed down to LB Provider"
+		// The provider must not start before it has the user's endpoint.
 		f := Facts{Cluster: test, LoadBalancer: lb(provided)}
 		p := Decide(f)
-		is(t, "it may start", p.ProviderMayStart, false)
-		is(t, "the provider kind", p.Provider, test)
+		is(t, "ProviderMayStart", p.ProviderMayStart, false)
+		is(t, "the provider object", p.Provider, test)
 		f, p = rest(t, f)
-		is(t, "it may start", p.ProviderMayStart, true)
-		is(t, "the provider kind", f.LoadBalancer.Provider.Spec, test)
-		// Generic kinds take precedence, until there is something outside.
+		is(t, "ProviderMayStart", p.ProviderMayStart, true)
+		is(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
+		// The LoadBalancer overrides the provider object until the external load balancer exists.
 		f.LoadBalancer.Provider = &Provider{Spec: elb}
 		f, _ = rest(t, f)
-		is(t, "the provider kind", f.LoadBalancer.Provider.Spec, test)
+		is(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
 		f.LoadBalancer.Provider = &Provider{Spec: elb, Exists: true}
 		f, p = rest(t, f)
-		is(t, "the provider kind", f.LoadBalancer.Provider.Spec, elb)
+		is(t, "the provider object", f.LoadBalancer.Provider.Spec, elb)
 		is(t, "problems", reasons(p), []string{ReasonLBMatchesConfig})
 	})
 	t.Run("provider managed endpoint", func(t *testing.T) {
 		f, p := rest(t, Facts{LoadBalancer: lb(provided)})
-		is(t, "it may start", p.ProviderMayStart, true)
+		is(t, "ProviderMayStart", p.ProviderMayStart, true)
 		is(t, "the Cluster", f.Cluster, HostPort{})
 		f.LoadBalancer = lb(func(l *LoadBalancer) { l.Granted, l.Up, l.Provider = elb, true, &Provider{Spec: elb, Exists: true} })
 		f, p = rest(t, f)

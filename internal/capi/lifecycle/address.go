@@ -7,21 +7,23 @@ import (
 	"strings"
 )
 
-// Address of a Machine or Node: both list them alike, each with a type.
+// Address is an entry in status.addresses of a Machine or Node.
 type Address struct{ Type, Value string }
 
-// DefaultAddressTypes are those of Machines and Nodes that are used, in their order, where spec.addressTypes names none. A
-// Hostname most often can't be looked up from elsewhere, so it must be asked for.
+// DefaultAddressTypes returns the default for spec.addressTypes, in order of preference. It omits
+// Hostname, which other hosts usually cannot resolve.
 func DefaultAddressTypes() []string {
 	return []string{"InternalIP", "ExternalIP", "InternalDNS", "ExternalDNS"}
 }
 
-// Addresses returns those of have that traffic may go to, the best first: at most one IP address of each family; where there
-// is none, one name. types gives the order; within a type their own counts. own says which addresses are the load balancer's:
-// a node that holds one lists it, too, and must not be sent to as itself.
+// Addresses selects a target's addresses: at most one IP address per family, or one DNS name if
+// there is no usable IP address. Candidates are ranked by types and then by position. The optional
+// exclude function matches the load balancer's addresses, which a node also lists while it hosts
+// them.
 //
-// What providers write is read leniently: a mask or brackets are left away, and an address is taken for one whatever its type.
-// Link-local addresses, those with a zone, multicast and unspecified ones are never used, loopback where there is no other.
+// Parsing is lenient: prefix lengths and brackets are ignored, and an IP address is accepted under
+// any address type. Link-local, zoned, multicast and unspecified addresses are never used. Loopback
+// addresses are used only if there is no other IP address.
 func Addresses(have []Address, types []string, own func(netip.Addr) bool) []string {
 	if len(types) == 0 {
 		types = DefaultAddressTypes()
@@ -62,7 +64,7 @@ func Addresses(have []Address, types []string, own func(netip.Addr) bool) []stri
 	return out
 }
 
-// first keeps the first address of each family.
+// keepFirst stores ip unless an address of its family is already stored.
 func first(of *[2]netip.Addr, ip netip.Addr) {
 	f := 0
 	if ip.Is6() {
@@ -73,7 +75,7 @@ func first(of *[2]netip.Addr, ip netip.Addr) {
 	}
 }
 
-// parseLenient reads 10.0.0.4, 10.0.0.4/24, fd00::4, fd00::4/64 and [fd00::4].
+// parseLenient accepts the forms 10.0.0.4, 10.0.0.4/24, fd00::4, fd00::4/64 and [fd00::4].
 func parseLenient(s string) (netip.Addr, error) {
 	s = strings.TrimSpace(s)
 	s, _, _ = strings.Cut(s, "/")
@@ -85,10 +87,10 @@ func usable(ip netip.Addr) bool {
 	return ip.Zone() == "" && !ip.IsUnspecified() && !ip.IsMulticast() && !ip.IsLinkLocalUnicast() && ip != netip.AddrFrom4([4]byte{255, 255, 255, 255})
 }
 
-// dnsName is a DNS name as Kubernetes has them.
+// dnsName matches a lowercase RFC 1123 subdomain.
 var dnsName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
 
-// hostName reads a name; "": it is none.
+// hostName returns the normalized DNS name, or "" if s is invalid.
 func hostName(s string) string {
 	s = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(s), "."))
 	if len(s) > 253 || !dnsName.MatchString(s) {
@@ -97,7 +99,8 @@ func hostName(s string) string {
 	return s
 }
 
-// OwnAddresses are a load balancer's: those that it is served on, and those of its endpoints that are addresses.
+// MatchAddresses returns a function that reports whether an address is among values. Values that
+// are not IP addresses are ignored.
 func OwnAddresses(values ...string) func(netip.Addr) bool {
 	var own []netip.Addr
 	for _, v := range values {

@@ -7,8 +7,8 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// State of a member, as status.targets[].state and the annotation loadbalancer.cluster.x-k8s.io/status say it; the package's
-// comment has their meaning. Empty: it was never seen.
+// State is the lifecycle state of a target, as shown in status.targets[].state and
+// StatusAnnotation. It is empty for a new target. The package documentation describes the values.
 type State string
 
 const (
@@ -23,120 +23,130 @@ const (
 	Removed   State = "removed"
 )
 
-// States are all of them.
+// States returns all valid states.
 func States() []State {
 	return []State{Waiting, Adding, Active, Unhealthy, Disabling, Disabled, Updating, Removing, Removed}
 }
 
-// Reasons beside a state, where it isn't plain.
+// Reasons that explain a target's state.
 const (
-	// ReasonNoAddress: the Machine or Node has no address that may be used; see spec.addressTypes.
+	// ReasonNoAddress: the Machine or Node has no usable address. Check spec.addressTypes.
 	ReasonNoAddress = "NoAddress"
-	// ReasonHookFirst: it is added once its Machine carries the hook.
+	// ReasonHookFirst: the target will be added once its Machine has the deletion hook.
 	ReasonHookFirst = "HookFirst"
-	// ReasonNotChecked: no proxy has a result of its check yet.
+	// ReasonNotChecked: no proxy has reported a health check result for the target yet.
 	ReasonNotChecked = "NotChecked"
-	// ReasonFailsCheck: it fails its check; see to what listens there, or mend the check.
+	// ReasonFailsCheck: the target fails its health check. Check the server on the target, or fix
+	// spec.healthCheck.
 	ReasonFailsCheck = "FailsCheck"
-	// ReasonPartlySeen: some proxies don't find it healthy; see to those that the message counts.
+	// ReasonPartlySeen: only some proxies report the target as healthy. Check that all proxies can
+	// reach it.
 	ReasonPartlySeen = "PartlySeen"
-	// ReasonNoProxies: no live proxy has a word on it.
+	// ReasonNoProxies: no live proxy is reporting the target's health.
 	ReasonNoProxies = "NoProxies"
-	// ReasonLastActive: it would be the last active member to go; another one is waited for, or needed.
+	// ReasonLastActive: the drain is postponed because this is the last active target.
 	ReasonLastActive = "LastActive"
-	// ReasonDraining: proxies may still send to it, or have connections open; the message names them.
+	// ReasonDraining: the proxies named in the message may still send traffic to the target or have
+	// open connections to it.
 	ReasonDraining = "Draining"
-	// ReasonUpdating: its Machine is updated in place, and no proxy sends to it.
+	// ReasonUpdating: the target is drained because its Machine is being updated in place.
 	ReasonUpdating = "Updating"
-	// ReasonScalingDown: its Node is about to be scaled down.
+	// ReasonScalingDown: the cluster autoscaler is about to delete the target's Node.
 	ReasonScalingDown = "ScalingDown"
-	// ReasonMaxWaitPassed: maxWait has passed before all proxies had stopped.
+	// ReasonMaxWaitPassed: maxWait elapsed before all proxies had drained the target.
 	ReasonMaxWaitPassed = "MaxWaitPassed"
-	// ReasonFrozen: nothing moves now; the message says why.
+	// ReasonFrozen: changes to the target are suspended. The message gives the cause.
 	ReasonFrozen = "Frozen"
 )
 
-// Cause that is inferred for taking a member out: nobody asked for it.
+// Cause is a reason to drain a target that is inferred from its Machine or Node, not requested by a
+// user.
 type Cause string
 
 const (
-	// NoCause: there is none.
+	// NoCause means that there is no inferred reason to drain the target.
 	NoCause Cause = ""
-	// InPlaceUpdate: the Machine's condition Updating is true.
+	// InPlaceUpdate means that the Machine's Updating condition is true.
 	InPlaceUpdate Cause = "InPlaceUpdate"
-	// ScaleDown: the Node carries the autoscaler's taint.
+	// ScaleDown means that the Node has ScaleDownTaint.
 	ScaleDown Cause = "ScaleDown"
 )
 
-// Absent: no TargetGroup names the target. The other two are the API's.
+// Absent is the state of a target that is not listed in any TargetGroup.
 const Absent v1alpha1.TargetState = ""
 
-// LoadBalancer is what all its members share.
+// LoadBalancer holds the settings and state that apply to all targets of a LoadBalancer.
 type LoadBalancer struct {
-	// Frozen is why nothing may move: its Cluster is paused, its objects move to another hub, or proxies serve on what they
-	// had before the hub changed. Empty: it may.
+	// FrozenReason, if set, suspends all changes to targets. For example, the Cluster is paused or
+	// being moved, or the proxies have not resynchronized after a hub restore.
 	Frozen string
-	// Leaving: it is being deleted.
+	// Deleting is true if the LoadBalancer is being deleted.
 	Leaving bool
-	// ClusterLeaving: its Cluster, or that one's control plane object, is being deleted.
+	// ClusterDeleting is true if the Cluster or its control plane object is being deleted.
 	ClusterLeaving bool
-	// Hooked: Machines are held by a hook until they are removed. Never for Nodes.
+	// HooksEnabled is true if a hook blocks the deletion of each Machine until it is drained. It is
+	// always false for Nodes.
 	Hooked bool
-	// MaxWait bounds how long a hook holds a Machine that is to leave, once nothing sends to it anew.
+	// MaxWait limits how long a hook blocks the deletion of a draining Machine.
 	MaxWait time.Duration
-	// Release lifts the hook when MaxWait has passed. Else it stays until the proxies have stopped (onMaxWait Block).
+	// ReleaseOnMaxWait removes the hook after MaxWait. If false, the hook stays until the target is
+	// drained.
 	Release bool
 }
 
-// Member is one target of one LoadBalancer, as it is seen.
+// Target is the observed state of one Machine or Node behind one LoadBalancer.
 type Member struct {
 	Name string
 
-	// Of the Machine or Node.
+	// The following fields come from the Machine or Node.
 
-	// Selected by the LoadBalancer.
+	// Selected is true if the LoadBalancer selects the object.
 	Selected bool
-	// Deleting: it has a deletion timestamp.
+	// Deleting is true if the object has a deletion timestamp.
 	Deleting bool
-	// Dead: Cluster API's health check has given it up. It may serve all the same, as where its kubelet alone has died, so that
-	// alone lets go of nothing; see lost.
+	// MachineUnhealthy is true if the Machine failed its MachineHealthCheck. It may still serve
+	// traffic, for example if only the kubelet died, so this alone does not remove the hook. See
+	// failureConfirmed.
 	Dead bool
-	// Disabled by a person's annotation.
+	// Disabled is true if a user has set the disabled annotation.
 	Disabled bool
-	// Cause inferred to take it out.
+	// Cause is the inferred reason to drain the target, if any.
 	Cause Cause
-	// Addressed: it has an address that may be used.
+	// HasAddress is true if the object has a usable address.
 	Addressed bool
-	// Hook: it carries the LoadBalancer's hook.
+	// HasHook is true if the Machine has this LoadBalancer's deletion hook.
 	Hook bool
 
-	// Of the data plane.
+	// The following fields describe the target in the data plane.
 
-	// Placed is what the TargetGroup says of it.
+	// GroupState is the target's current state in its TargetGroup.
 	Placed v1alpha1.TargetState
-	// Sight of the proxies, as it is placed now.
+	// Observation summarizes the proxies' reports for the current GroupState.
 	Sight Sight
-	// Was its state before.
+	// PreviousState is the last recorded lifecycle state.
 	Was State
-	// Waited since it is to leave, on the caller's own clock; see Wait.
+	// Waited is the time since removal began, as adjusted by EffectiveWait.
 	Waited time.Duration
 }
 
-// Decision is what is wanted of a member, and what it is meanwhile.
+// Decision holds a target's lifecycle state and the changes to apply to it.
 type Decision struct {
-	// State; empty: it isn't known yet, and nothing moves.
+	// State is empty if the target is frozen and has no previous state.
 	State           State
 	Reason, Message string
-	// Want is what the TargetGroup is to say of it.
+	// DesiredGroupState is the state to write to the TargetGroup.
 	Want v1alpha1.TargetState
-	// Asked is what is wanted of a load balancer that somebody else manages, by the Machine's annotation; Absent: nothing.
+	// DesiredExternalState is the value of the Machine's desired state annotation, which an external
+	// load balancer controller reads. Absent removes the annotation.
 	Asked v1alpha1.TargetState
-	// Hook: its Machine is to carry the hook. A hook is written before Want, and taken off after what proved that it may.
+	// Hook is true if the Machine should have the deletion hook. Callers must add hooks before they
+	// update the TargetGroup, and remove hooks afterward.
 	Hook bool
 }
 
-// Wait is how much of the time that has passed since a member is to leave counts as waited: none while it stands still, as in
-// a paused Cluster, and at most half of maxWait while it serves. The other half is the proxies'.
+// EffectiveWait returns how much of the time since a target's removal began counts toward MaxWait.
+// No time counts while the target is paused or frozen. At most half of MaxWait counts while it is
+// serving, which reserves the other half for draining.
 func Wait(l LoadBalancer, passed time.Duration, still, serves bool) time.Duration {
 	switch {
 	case still || l.Frozen != "":
@@ -147,7 +157,8 @@ func Wait(l LoadBalancer, passed time.Duration, still, serves bool) time.Duratio
 	return passed
 }
 
-// Decide judges all members of a LoadBalancer, and answers in their order. The same members give the same decisions.
+// Decide returns a decision for each target of a LoadBalancer, in the same order. It is
+// deterministic.
 func Decide(l LoadBalancer, members []Member) []Decision {
 	s := standing(l, members)
 	out := make([]Decision, len(members))
@@ -157,9 +168,9 @@ func Decide(l LoadBalancer, members []Member) []Decision {
 	return out
 }
 
-// stand counts the members that nobody wants out.
+// targetCounts counts the targets that have no reason to be drained.
 type stand struct {
-	// active takes connections now; coming may do so in a while.
+	// Active targets accept connections now. Pending targets may do so later.
 	active, coming int
 }
 
@@ -178,23 +189,25 @@ func standing(l LoadBalancer, members []Member) stand {
 	return s
 }
 
-// leaves says that somebody wants it out for good.
+// shouldRemove reports whether the target must be removed permanently.
 func (m *Member) leaves(l LoadBalancer) bool { return m.Deleting || !m.Selected || l.Leaving }
 
-// serves says that a live proxy sends to it and finds it healthy.
+// isActive reports whether the target is serving and healthy on at least one live proxy.
 func (m *Member) serves() bool { return m.Placed == v1alpha1.TargetServing && m.Sight.Healthy > 0 }
 
-// gone says that every proxy that may have sent to it has said that it stopped; or nothing was ever sent there.
+// isDrained reports whether all proxies have confirmed the drain, or the target never received
+// traffic.
 func (m *Member) gone(l LoadBalancer) bool {
 	return m.Placed == v1alpha1.TargetDraining && m.Sight.Gone || m.Placed == Absent && !m.everPlaced() && !m.maybePlaced(l)
 }
 
-// maybePlaced says that a TargetGroup may name it that isn't seen yet: where no hook comes first, nothing on the Machine tells.
+// mayBeListed reports whether the target could be in a TargetGroup update that is not in the cache
+// yet. Without hooks, nothing on the Machine records that it was added.
 func (m *Member) maybePlaced(l LoadBalancer) bool {
 	return !l.Hooked && m.Addressed && (m.Was == "" || m.Was == Waiting)
 }
 
-// everPlaced says that a TargetGroup may have named it since all proxies last stopped.
+// wasListed reports whether the target may have been in a TargetGroup since it was last drained.
 func (m *Member) everPlaced() bool {
 	switch m.Was {
 	case "", Waiting, Removed, Disabled:
@@ -214,7 +227,7 @@ func decide(l LoadBalancer, m *Member, s stand) Decision {
 	case m.Disabled:
 		d = m.drain(l, Disabling, Disabled)
 	case m.Placed == Absent && !m.Addressed && !m.everPlaced():
-		d = Decision{State: Waiting, Reason: ReasonNoAddress, Message: "it has no address that may be used yet"}
+		d = Decision{State: Waiting, Reason: ReasonNoAddress, Message: "the target has no usable address yet"}
 	case m.Cause != NoCause:
 		d = m.inferred(l, s)
 	default:
@@ -222,39 +235,41 @@ func decide(l LoadBalancer, m *Member, s stand) Decision {
 	}
 	d.Hook = m.hook(l, &d)
 	if d.Want == v1alpha1.TargetServing && m.Placed != d.Want && l.Hooked && !m.Hook {
-		// Whoever finds neither hook nor target takes it for never sent to.
-		d.Want, d.Reason, d.Message = m.Placed, ReasonHookFirst, "it is added once its Machine carries the hook"
+		// Add the hook first. A Machine with neither a hook nor a TargetGroup entry is assumed to have
+		// never received traffic.
+		d.Want, d.Reason, d.Message = m.Placed, ReasonHookFirst, "the target will be added once its Machine has the deletion hook"
 	}
 	return d
 }
 
-// leave is for a member that is to go for good.
+// decideRemoval handles a target that is being removed permanently.
 func (m *Member) leave(l LoadBalancer, s stand) Decision {
 	if m.unclear(l) {
 		return Decision{
 			State: Removing, Want: m.Placed, Reason: ReasonNotChecked,
-			Message: fmt.Sprintf("Cluster API's health check has given its Machine up, and nobody has a word on it yet: one is waited for, at most for %s", l.wordWait()),
+			Message: fmt.Sprintf("the Machine failed its MachineHealthCheck; waiting up to %s for a load balancer health check result before removing it", l.wordWait()),
 		}
 	}
 	if m.Deleting && !l.Leaving && !l.ClusterLeaving && m.serves() && s.active == 0 && s.coming > 0 && m.Waited < l.MaxWait/2 {
 		return Decision{
 			State: Removing, Want: m.Placed, Reason: ReasonLastActive,
-			Message: fmt.Sprintf("it is the last active member: it serves on until another one is, at most for %s", l.MaxWait/2),
+			Message: fmt.Sprintf("the last active target keeps serving for up to %s, until another target becomes active", l.MaxWait/2),
 		}
 	}
 	d := m.drain(l, Removing, Removed)
 	if d.State == Removed && !m.Selected && !m.Hook && m.Was == Removed {
-		d.Want = Absent // else, after a write that was lost, an entry that is missing would be listed again
+		d.Want = Absent // Dropping the entry before Removed is recorded would make drain add it again.
 	}
 	return d
 }
 
-// inferred is for a member that nobody asked to take out: it goes if another one stays.
+// decideInferredDrain drains a target for an update or scale-down, unless no other target is
+// active.
 func (m *Member) inferred(l LoadBalancer, s stand) Decision {
 	if s.active == 0 {
 		d := m.serve()
 		if d.State == Active {
-			d.Reason, d.Message = ReasonLastActive, "it is left in, for no other member is active: "+m.Cause.text()
+			d.Reason, d.Message = ReasonLastActive, "the target keeps serving because no other target is active, although "+m.Cause.text()
 		}
 		return d
 	}
@@ -280,31 +295,32 @@ func (c Cause) text() string {
 	if c == ScaleDown {
 		return "its Node is about to be scaled down"
 	}
-	return "its Machine is updated in place"
+	return "its Machine is being updated in place"
 }
 
-// drain takes a member out: during until all proxies have stopped, then after.
+// drain returns the state during while the target may still have traffic, and the state after once
+// it is drained.
 func (m *Member) drain(l LoadBalancer, during, after State) Decision {
 	switch {
 	case m.gone(l):
 		return Decision{State: after, Want: m.Placed}
 	case m.Placed == Absent:
-		// Somebody dropped it. The proxies say that they have stopped of what is listed alone.
-		return Decision{State: during, Want: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "it is listed again, so that proxies say whether they have stopped"}
+		// Proxies only confirm drains of listed targets, so add the missing entry.
+		return Decision{State: during, Want: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "adding the target to its TargetGroup as Draining so that proxies can confirm that it has no connections"}
 	}
-	d := Decision{State: during, Want: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "it takes no new connection from now on"}
+	d := Decision{State: during, Want: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "the target is starting to drain and will receive no new connections"}
 	if m.Placed == v1alpha1.TargetDraining {
 		d.Message = m.Sight.against()
 	}
 	return d
 }
 
-// serve is for a member that nobody wants out.
+// serve handles a target that should receive traffic.
 func (m *Member) serve() Decision {
 	d := Decision{State: Adding, Want: v1alpha1.TargetServing}
 	known := m.Was == Active || m.Was == Unhealthy
 	if m.Placed != v1alpha1.TargetServing {
-		d.Reason, d.Message = ReasonNotChecked, "nobody sends to it yet"
+		d.Reason, d.Message = ReasonNotChecked, "the target is not receiving traffic yet"
 		return d
 	}
 	v := &m.Sight
@@ -313,32 +329,32 @@ func (m *Member) serve() Decision {
 		d.State = Active
 		if v.Healthy < v.Live {
 			d.Reason = ReasonPartlySeen
-			d.Message = fmt.Sprintf("%d of %d live proxies find it healthy, %d unhealthy", v.Healthy, v.Live, v.Unhealthy)
+			d.Message = fmt.Sprintf("%d of %d live proxies report the target as healthy, and %d as unhealthy", v.Healthy, v.Live, v.Unhealthy)
 		}
 	case v.By != "" && v.Live == 0:
-		d.Reason, d.Message = ReasonNotChecked, fmt.Sprintf("%s has no word on it yet", v.By)
+		d.Reason, d.Message = ReasonNotChecked, fmt.Sprintf("%s has not reported the target's health yet", v.By)
 		if known {
 			d.State = m.Was
 		}
 	case v.By != "" && v.Unhealthy > 0:
-		d.Reason, d.Message = ReasonFailsCheck, fmt.Sprintf("found unhealthy by %s: %s", v.By, v.Why)
+		d.Reason, d.Message = ReasonFailsCheck, fmt.Sprintf("reported unhealthy by %s: %s", v.By, v.Why)
 		if known {
 			d.State = Unhealthy
 		}
 	case v.Live == 0:
-		d.Reason, d.Message = ReasonNoProxies, "no live proxy has a word on it"
+		d.Reason, d.Message = ReasonNoProxies, "no live proxy is reporting the target's health"
 		if known {
 			d.State = m.Was
 		}
 	case v.Unhealthy > 0:
-		d.Reason, d.Message = ReasonFailsCheck, fmt.Sprintf("found unhealthy by %d of %d live proxies: %s", v.Unhealthy, v.Live, v.Why)
+		d.Reason, d.Message = ReasonFailsCheck, fmt.Sprintf("reported unhealthy by %d of %d live proxies: %s", v.Unhealthy, v.Live, v.Why)
 		if known {
 			d.State = Unhealthy
 		}
 	default:
-		d.Reason, d.Message = ReasonNotChecked, "its check has no result yet"
+		d.Reason, d.Message = ReasonNotChecked, "waiting for a health check result"
 		if !m.Addressed {
-			d.Reason, d.Message = ReasonNoAddress, "it has no address that may be used any more"
+			d.Reason, d.Message = ReasonNoAddress, "the target no longer has a usable address"
 		}
 		if known {
 			d.State = m.Was
@@ -347,7 +363,8 @@ func (m *Member) serve() Decision {
 	return d
 }
 
-// hook says whether the Machine is to carry the hook while d is done.
+// needsHook reports whether the Machine should have the deletion hook. If MaxWait releases the
+// hook, needsHook also updates the reason and message of d.
 func (m *Member) hook(l LoadBalancer, d *Decision) bool {
 	switch {
 	case !l.Hooked, l.Leaving, l.ClusterLeaving:
@@ -358,7 +375,7 @@ func (m *Member) hook(l LoadBalancer, d *Decision) bool {
 		return false
 	case m.Placed != v1alpha1.TargetServing && m.Waited >= l.MaxWait && (l.Release || !m.Selected):
 		if d.State == Removing {
-			d.Reason, d.Message = ReasonMaxWaitPassed, fmt.Sprintf("its Machine isn't held any longer, for maxWait (%s) has passed; %s", l.MaxWait, d.Message)
+			d.Reason, d.Message = ReasonMaxWaitPassed, fmt.Sprintf("Machine deletion is no longer blocked because maxWait (%s) has elapsed; %s", l.MaxWait, d.Message)
 		}
 		return false
 	}

@@ -1,41 +1,47 @@
-// Package lifecycle turns what is seen of a LoadBalancer's targets of kind Machine or Node into what is wanted of each:
+// Package lifecycle implements the state machine for LoadBalancer targets that are Machines or
+// Nodes.
 //
-//	Machine, Node ─▶ Selector, Addresses ┐
-//	                                     ├─▶ Member ─▶ Decide ─┬─▶ Place ─▶ TargetGroups
-//	proxies' words ─▶ Look ─▶ Sight ─────┘                     └─▶ Annotate ─▶ state and hook of the Machine, state of the Node
+//	Machine, Node ─▶ Selector, Addresses ─┬─▶ Target ─▶ Decide ─┬─▶ Place ─▶ TargetGroups
+//	proxy reports ─▶ Observe ─────────────┘                     └─▶ Annotate ─▶ Machine, Node
 //
-// It calls nothing and knows no clock: how long a member has been waited for, the caller says. A state is of what was
-// observed on the data plane, never of what was asked for. What is safe to do hangs on what is seen now; the state before
-// only chooses between words, so that a status that was lost costs nothing else.
+// It performs no I/O and reads no clock. States describe the observed data plane, not the desired
+// one. Safety depends on current observations, so losing a recorded state only affects the state
+// that is reported next.
 //
-//	state      when                                                   the TargetGroup says
-//	waiting    it has no address yet                                  nothing
-//	adding     no proxy has found it healthy yet                      Serving
-//	active     a live proxy sends to it and finds it healthy          Serving
-//	unhealthy  it was active, and no live proxy finds it healthy      Serving
-//	disabling  the annotation disabled is there, a proxy may send     Draining
-//	disabled   it is there, and all proxies have stopped              Draining, or nothing if it never served
-//	updating   its Machine is updated in place                        Draining, if another one stays active
-//	removing   it is to leave, and a proxy may send to it             Draining; Serving while the last active one is waited for
-//	removed    all proxies have stopped, and it is safe to delete     Draining while it is selected, then nothing
+//	State      Meaning                                    TargetGroup entry
+//	waiting    no address yet                             none
+//	adding     not reported healthy yet                   Serving
+//	active     a live proxy reports it healthy            Serving
+//	unhealthy  was active, now fails its health check     Serving
+//	disabling  disabled by annotation, may have traffic   Draining
+//	disabled   disabled by annotation and drained         Draining, or none if it never served
+//	updating   the Machine is being updated in place      Draining
+//	removing   being removed, may have traffic            Draining, or Serving until replaced
+//	removed    drained and safe to delete                 Draining while selected, then none
 //
-// A Kind says what differs between Machines and Nodes: how a LoadBalancer is named in annotations, and which are its targets.
+// State names follow the Cluster API load balancer proposal where it defines them. If several cases
+// apply, the order of precedence is: frozen, removal, disabled, no address, in-place update or
+// scale-down.
 //
-// The names are those of the load balancer proposal for Cluster API where that has them (active, removed, disabled, adding,
-// disabling, removing); the annotation disabled counts by presence, as there.
+// # The last active target
 //
-// What comes first, where several are true: nothing moves (paused, moving to another hub, the hub has changed); it is to leave;
-// it is disabled; it has no address; its Machine is updated, or its Node is about to be scaled down; none of these.
+// A user action (disabling, deleting or deselecting) drains even the last active target. An
+// inferred cause (an in-place update or the autoscaler's taint) drains a target only while another
+// one remains active. If the last active target is deleted while a replacement is starting, it
+// keeps serving for up to half of maxWait. The other half is reserved for draining.
 //
-// A person's word (disabled, deletion, a selector) goes through, though it be the last active member. What is only inferred
-// (an update in place, the autoscaler's taint) drains a member only while another one that nobody wants out is active. A
-// deletion of the last active one is put off while another is on its way, at most for half of maxWait: the rest is for the drain.
+// # Deletion hooks
 //
-// The hook that holds a Machine's deletion is there before the TargetGroup names the Machine, so that whoever finds neither
-// hook nor target knows that nothing was ever sent there. Without hooks nobody knows that: a Machine with an address is listed as Draining
-// before it is called removed or disabled, so that proxies say so. The hook goes when the member is removed, and on each of these ways out,
-// for a hook must never wedge a cluster: the LoadBalancer, the Cluster or its control plane is being deleted; hooks are
-// switched off; Cluster API's health check has given the Machine up, and nobody finds it healthy when it is to leave; maxWait has passed and the policy is Release, or the Machine isn't selected
-// any more. A Machine that is being deleted already gets no hook, and no traffic that it hasn't. Cluster API runs hooks before
-// it drains the node (pre-drain) or before it deletes the infrastructure (pre-terminate), without any bound of its own.
+// A Machine gets a pre-drain or pre-terminate hook before it is added to a TargetGroup, so a
+// Machine with neither a hook nor an entry has never received traffic. If hooks are disabled, a
+// Machine with an address is listed as Draining until the proxies confirm that it has no traffic. A
+// Machine that is already being deleted gets no hook and does not start serving.
+//
+// The hook is normally removed when the target is removed. Cluster API waits for hooks
+// indefinitely, so the hook is also removed when:
+//
+//   - the LoadBalancer, the Cluster or its control plane is being deleted;
+//   - hooks are disabled;
+//   - a deleted Machine has failed its MachineHealthCheck and no proxy reports it healthy;
+//   - maxWait has elapsed, and either the policy is Release or the Machine is no longer selected.
 package lifecycle

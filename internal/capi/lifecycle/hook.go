@@ -10,27 +10,29 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// Annotations of the load balancer proposal for Cluster API, on Machines and Nodes.
+// Machine and Node annotations defined by the Cluster API load balancer proposal.
 const (
-	// NameAnnotation lists the LoadBalancers whose target it is.
+	// NameAnnotation lists the LoadBalancers that have the object as a target.
 	NameAnnotation = "loadbalancer.cluster.x-k8s.io/name"
-	// StatusAnnotation is its state there: one word, or name=state for each where there are several, as always on Nodes.
+	// StatusAnnotation holds the target's State. On Nodes, and on Machines with several
+	// LoadBalancers, it is a comma-separated list of name=state pairs.
 	StatusAnnotation = "loadbalancer.cluster.x-k8s.io/status"
 )
 
-// Prefixes of Cluster API's hooks: an annotation of a Machine whose key begins so holds its deletion.
+// Cluster API blocks the deletion of a Machine while it has an annotation with one of these
+// prefixes.
 const (
 	preDrain     = "pre-drain.delete.hook.machine.cluster.x-k8s.io/"
 	preTerminate = "pre-terminate.delete.hook.machine.cluster.x-k8s.io/"
 )
 
-// HookValue says whose the hooks are.
+// HookValue is the annotation value that identifies Fairlead as the owner of a hook.
 const HookValue = "fairlead.dev"
 
-// hookPrefix begins the names of our hooks.
+// hookPrefix is the name prefix of Fairlead's hooks.
 const hookPrefix = "lb-"
 
-// HookKey is the annotation by which a LoadBalancer holds Machines of its namespace; "": it doesn't.
+// HookKey returns the annotation key of a LoadBalancer's deletion hook, or "" if t disables hooks.
 func HookKey(t clusterv1.HookType, loadBalancer string) string {
 	sum := sha256.Sum256([]byte(loadBalancer))
 	name := hookPrefix + strings.ToLower(base32.StdEncoding.EncodeToString(sum[:10]))
@@ -43,17 +45,20 @@ func HookKey(t clusterv1.HookType, loadBalancer string) string {
 	return ""
 }
 
-// Hooked says that annotations hold a hook of the LoadBalancer, of whatever type.
+// HasHook reports whether annotations contain a deletion hook of either type for the LoadBalancer.
 func Hooked(annotations map[string]string, loadBalancer string) bool {
 	_, drain := annotations[HookKey(clusterv1.HookPreDrain, loadBalancer)]
 	_, terminate := annotations[HookKey(clusterv1.HookPreTerminate, loadBalancer)]
 	return drain || terminate
 }
 
-// Annotate returns what annotations are to be for a LoadBalancer whose target's decision is d: its state, what is asked, and the
-// hook of its type where d wants one. State "" takes away all that is the LoadBalancer's. A Machine that is being deleted keeps the hook
-// that it has, of whatever type. What others wrote stays as it is: so does a NameAnnotation that doesn't go with the states, as
-// where a control plane gives it to its Machines; then the states have their names. The map that it is given isn't changed.
+// Annotate returns a copy of a Machine's annotations with the state, desired state and hook that d
+// specifies for a LoadBalancer. A zero Decision removes them. A Machine that is being deleted keeps
+// its existing hook type.
+//
+// Annotations from other writers are preserved. That includes a NameAnnotation that does not match
+// the recorded states, such as one propagated from the control plane object. StatusAnnotation then
+// uses the name=state form.
 func Annotate(annotations map[string]string, loadBalancer string, d Decision, t clusterv1.HookType, deleting bool) map[string]string {
 	out := maps.Clone(annotations)
 	if out == nil {
@@ -99,12 +104,13 @@ func Annotate(annotations map[string]string, loadBalancer string, d Decision, t 
 	return out
 }
 
-// StateIn is the state that annotations give a LoadBalancer's target; "": none.
+// StateIn returns the state that annotations record for a LoadBalancer, or "" if there is none.
 func StateIn(annotations map[string]string, loadBalancer string) State {
 	return statesIn(annotations)[loadBalancer]
 }
 
-// Named are the LoadBalancers that annotations speak of, each once, be they there or not.
+// LoadBalancersIn returns the sorted, unique LoadBalancer names in annotations. The LoadBalancers
+// may not exist.
 func Named(annotations map[string]string) []string {
 	states := statesIn(annotations)
 	names := slices.AppendSeq(strings.Split(annotations[NameAnnotation], ","), maps.Keys(states))
@@ -112,7 +118,8 @@ func Named(annotations map[string]string) []string {
 	return slices.DeleteFunc(slices.Compact(names), func(n string) bool { return n == "" })
 }
 
-// statesIn reads them. What isn't written as we write it is left out: a person may have written it.
+// statesIn returns the recorded states by LoadBalancer name. It skips malformed values, which a
+// user may have written.
 func statesIn(annotations map[string]string) map[string]State {
 	status := annotations[StatusAnnotation]
 	if strings.Contains(status, "=") {

@@ -8,8 +8,9 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// Whatever is written on a Machine: a LoadBalancer's state is read as it was written, those of others stay, and so do all other
-// annotations. It has the hook that it wants and no other; one whose Machine is being deleted keeps what it has.
+// For any existing annotations, the LoadBalancer's state round-trips and all unrelated states and
+// annotations are preserved. The Machine ends up with only the requested hook, except that a
+// Machine being deleted keeps its hook type.
 func FuzzAnnotate(f *testing.F) {
 	for _, a := range [][2]string{
 		{"", ""}, {"lb-a", "active"}, {"lb-b", "removing"}, {"lb-a,lb-b", "lb-a=removed,lb-b=active"}, {"kcp", ""}, {"kcp", "lb-a=active"},
@@ -41,7 +42,7 @@ func FuzzAnnotate(f *testing.F) {
 		of := []clusterv1.HookType{clusterv1.HookPreDrain, clusterv1.HookPreTerminate, clusterv1.HookNone}[kind%3]
 		got := Annotate(have, loadBalancer, d, of, deleting)
 		if !maps.Equal(have, before) {
-			t.Fatalf("the map that was given is %v now", have)
+			t.Fatalf("Annotate modified its input: %v", have)
 		}
 		want := statesIn(have)
 		delete(want, loadBalancer)
@@ -52,10 +53,10 @@ func FuzzAnnotate(f *testing.F) {
 			t.Errorf("%q, %q: the states are %v, want %v", got[NameAnnotation], got[StatusAnnotation], after, want)
 		}
 		if d.State != "" && !slices.Contains(Named(got), loadBalancer) {
-			t.Errorf("%q, %q: it isn't named", got[NameAnnotation], got[StatusAnnotation])
+			t.Errorf("annotations %q, %q do not list the LoadBalancer", got[NameAnnotation], got[StatusAnnotation])
 		}
 		if again := Annotate(got, loadBalancer, d, of, deleting); !maps.Equal(again, got) {
-			t.Errorf("a second time it is %v, not %v", again, got)
+			t.Errorf("second Annotate() = %v, want %v", again, got)
 		}
 		kept := hook && deleting && (drain || terminate)
 		for i, had := range []bool{drain, terminate} {
@@ -72,7 +73,7 @@ func FuzzAnnotate(f *testing.F) {
 			delete(before, key)
 		}
 		if !maps.Equal(got, before) {
-			t.Errorf("what is of others is %v, want %v", got, before)
+			t.Errorf("unrelated annotations = %v, want %v", got, before)
 		}
 	})
 }

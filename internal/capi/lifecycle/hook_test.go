@@ -27,11 +27,11 @@ func TestAnnotate(t *testing.T) {
 			map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "removing", drain: HookValue, foreign: "kcp", "x": "y"}, Decision{State: Removed}, pre, true,
 			map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "removed", foreign: "kcp", "x": "y"},
 		},
-		"its type changes": {
+		"hook type changes": {
 			map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "active", drain: HookValue}, Decision{State: Active, Hook: true}, term, false,
 			map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "active", terminate: HookValue},
 		},
-		"its type changes while the Machine is deleted: it keeps what it has": {
+		"hook type is kept while the Machine is being deleted": {
 			map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "removing", drain: HookValue}, Decision{State: Removing, Hook: true}, term, true,
 			map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "removing", drain: HookValue},
 		},
@@ -39,33 +39,33 @@ func TestAnnotate(t *testing.T) {
 			map[string]string{NameAnnotation: "lb-b", StatusAnnotation: "removing"}, Decision{State: Active}, pre, false,
 			map[string]string{NameAnnotation: "lb-a,lb-b", StatusAnnotation: "lb-a=active,lb-b=removing"},
 		},
-		"one of two goes": {
+		"one of two LoadBalancers is removed": {
 			map[string]string{NameAnnotation: "lb-a,lb-b", StatusAnnotation: "lb-a=removed,lb-b=active"}, Decision{}, pre, false,
 			map[string]string{NameAnnotation: "lb-b", StatusAnnotation: "active"},
 		},
-		"the last goes":              {map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "removed", drain: HookValue}, Decision{}, pre, false, map[string]string{}},
-		"what isn't ours stays":      {map[string]string{NameAnnotation: "p,q", StatusAnnotation: "up"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "p,q", StatusAnnotation: "lb-a=active"}},
-		"a name of others'":          {map[string]string{NameAnnotation: "kcp"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active"}},
-		"it stays theirs":            {map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active"}, Decision{State: Removing}, pre, false, map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=removing"}},
-		"and outlasts ours":          {map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active"}, Decision{}, pre, false, map[string]string{NameAnnotation: "kcp"}},
-		"a name that was never ours": {map[string]string{NameAnnotation: "kcp"}, Decision{}, pre, false, map[string]string{NameAnnotation: "kcp"}},
-		"they name the same one":     {map[string]string{NameAnnotation: "lb-a"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "active"}},
-		"they write over ours":       {map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=removed,lb-b=active"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active,lb-b=active"}},
+		"last state is removed":       {map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "removed", drain: HookValue}, Decision{}, pre, false, map[string]string{}},
+		"foreign name list is kept":   {map[string]string{NameAnnotation: "p,q", StatusAnnotation: "up"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "p,q", StatusAnnotation: "lb-a=active"}},
+		"foreign name, state added":   {map[string]string{NameAnnotation: "kcp"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active"}},
+		"foreign name, state updated": {map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active"}, Decision{State: Removing}, pre, false, map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=removing"}},
+		"foreign name, state removed": {map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active"}, Decision{}, pre, false, map[string]string{NameAnnotation: "kcp"}},
+		"foreign name, no state":      {map[string]string{NameAnnotation: "kcp"}, Decision{}, pre, false, map[string]string{NameAnnotation: "kcp"}},
+		"name is already set":         {map[string]string{NameAnnotation: "lb-a"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "lb-a", StatusAnnotation: "active"}},
+		"name was overwritten":        {map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=removed,lb-b=active"}, Decision{State: Active}, pre, false, map[string]string{NameAnnotation: "kcp", StatusAnnotation: "lb-a=active,lb-b=active"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := maps.Clone(c.have)
 			got := Annotate(c.have, "lb-a", c.d, c.t, c.deleting)
 			if !maps.Equal(got, c.want) {
-				t.Errorf("%v, not %v", got, c.want)
+				t.Errorf("got %v, want %v", got, c.want)
 			}
 			if !maps.Equal(c.have, before) {
-				t.Errorf("the map that was given is %v now", c.have)
+				t.Errorf("Annotate modified its input: %v", c.have)
 			}
 			if again := Annotate(got, "lb-a", c.d, c.t, c.deleting); !maps.Equal(again, got) {
-				t.Errorf("a second time it is %v", again)
+				t.Errorf("second Annotate() = %v, want no change", again)
 			}
 			if StateIn(got, "lb-a") != c.d.State {
-				t.Errorf("it reads as %q", StateIn(got, "lb-a"))
+				t.Errorf("StateIn() = %q, want %q", StateIn(got, "lb-a"), c.d.State)
 			}
 		})
 	}
@@ -79,16 +79,16 @@ func TestHooksAreKeysThatClusterAPITakes(t *testing.T) {
 			key := HookKey(k, lb)
 			_, name, _ := strings.Cut(key, "/")
 			if len(name) > 63 || !strings.HasPrefix(name, "lb-") || seen[key] {
-				t.Errorf("%s of %s", key, lb)
+				t.Errorf("invalid or duplicate hook key %s for LoadBalancer %s", key, lb)
 			}
 			seen[key] = true
 			if !Hooked(map[string]string{key: ""}, lb) {
-				t.Errorf("%s isn't found", key)
+				t.Errorf("HasHook() = false for key %s, want true", key)
 			}
 		}
 	}
 	if HookKey(clusterv1.HookNone, "a") != "" || Hooked(map[string]string{"": "", "pre-drain.delete.hook.machine.cluster.x-k8s.io/other": ""}, "a") {
-		t.Error("there is a hook where none is wanted")
+		t.Error("got a hook for HookNone or for unrelated annotations, want none")
 	}
 }
 

@@ -14,20 +14,21 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Kind of the objects that a LoadBalancer's targets are made from, as the API names it, and as TargetGroups are labelled.
+// Kind is the kind of object that a LoadBalancer selects as targets. It is also a label value on
+// generated TargetGroups.
 type Kind string
 
 const (
-	// Machines of Cluster API, of the LoadBalancer's namespace.
+	// Machines are Cluster API Machines in the LoadBalancer's namespace.
 	Machines Kind = "Machine"
-	// Nodes of the hub itself, which are of no namespace. Nobody holds them.
+	// Nodes are the hub cluster's Nodes. They have no deletion hooks.
 	Nodes Kind = "Node"
 )
 
-// Kinds are all of them.
+// Kinds returns all supported kinds.
 func Kinds() []Kind { return []Kind{Machines, Nodes} }
 
-// KindOf is the kind that a word of the API names; "": none of these.
+// KindOf returns the Kind with the given name, or "" if it is not supported.
 func KindOf(word string) Kind {
 	if k := Kind(word); slices.Contains(Kinds(), k) {
 		return k
@@ -35,8 +36,8 @@ func KindOf(word string) Kind {
 	return ""
 }
 
-// Key names a LoadBalancer in annotations: by its name on what is of its namespace, and with that on Nodes, of which LoadBalancers
-// of several namespaces speak.
+// Key returns the identifier of a LoadBalancer in annotations: the name on Machines, and
+// namespace/name on Nodes, which are cluster-scoped.
 func (k Kind) Key(namespace, name string) string {
 	if k == Nodes {
 		return namespace + "/" + name
@@ -44,7 +45,8 @@ func (k Kind) Key(namespace, name string) string {
 	return name
 }
 
-// Names reads a key of an object of a namespace; false: it is none.
+// ParseKey is the inverse of Key for an object in the given namespace. It returns false if key is
+// malformed.
 func (k Kind) Names(key, namespace string) (ofNamespace, name string, ok bool) {
 	if k != Nodes {
 		return namespace, key, key != ""
@@ -53,8 +55,8 @@ func (k Kind) Names(key, namespace string) (ofNamespace, name string, ok bool) {
 	return ofNamespace, name, ok && ofNamespace != "" && name != ""
 }
 
-// Annotate returns what annotations are to be for a LoadBalancer whose target's decision is d, as the package's function does. On Nodes
-// that is its state alone, with its key, be there one or several: NameAnnotation is whosever it is.
+// Annotate is like the Annotate function, but changes only StatusAnnotation on Nodes, always using
+// the key=state form.
 func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t clusterv1.HookType, deleting bool) map[string]string {
 	if k != Nodes {
 		return Annotate(annotations, key, d, t, deleting)
@@ -78,7 +80,7 @@ func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t 
 	return out
 }
 
-// StateIn is the state that annotations give a LoadBalancer's target; "": none.
+// StateIn returns the state that annotations record for a LoadBalancer, or "" if there is none.
 func (k Kind) StateIn(annotations map[string]string, key string) State {
 	if k != Nodes {
 		return StateIn(annotations, key)
@@ -86,7 +88,8 @@ func (k Kind) StateIn(annotations map[string]string, key string) State {
 	return listed(annotations[StatusAnnotation])[key]
 }
 
-// Named are the keys of the LoadBalancers that annotations speak of, each once, be they there or not.
+// LoadBalancersIn returns the sorted, unique LoadBalancer keys in annotations. The LoadBalancers
+// may not exist.
 func (k Kind) Named(annotations map[string]string) []string {
 	if k != Nodes {
 		return Named(annotations)
@@ -94,12 +97,12 @@ func (k Kind) Named(annotations map[string]string) []string {
 	return slices.Sorted(maps.Keys(listed(annotations[StatusAnnotation])))
 }
 
-// Hooked says that annotations hold a hook of the LoadBalancer.
+// HasHook reports whether annotations contain a deletion hook for the LoadBalancer.
 func (k Kind) Hooked(annotations map[string]string, key string) bool {
 	return k != Nodes && Hooked(annotations, key)
 }
 
-// Strip returns annotations without what any LoadBalancer wrote there, as the package's function does.
+// Strip is like the Strip function, but also supports Nodes.
 func (k Kind) Strip(annotations map[string]string) map[string]string {
 	if k != Nodes {
 		return Strip(annotations)
@@ -111,30 +114,31 @@ func (k Kind) Strip(annotations map[string]string) map[string]string {
 	return out
 }
 
-// Selector says which objects of the kind are a LoadBalancer's targets, as the package's function does for Machines. Nodes are those
-// that spec.selector selects, and none where it says nothing; Excluded ones aren't meant.
+// Selector is like the Selector function, but also supports Nodes, which require a non-empty
+// spec.selector. Callers must additionally filter Nodes with Excluded.
 func (k Kind) Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	if k != Nodes {
 		return Selector(l)
 	}
 	if l.Spec.ClusterName != "" {
-		return labels.Nothing(), fmt.Errorf("spec.clusterName: Nodes are this cluster's own, of no Cluster %s: remove it, or use targets of kind Machine", l.Spec.ClusterName)
+		return labels.Nothing(), fmt.Errorf("spec.clusterName: cannot select the Nodes of Cluster %s, only Nodes of the local cluster; remove the field, or use targets of kind Machine", l.Spec.ClusterName)
 	}
 	s := l.Spec.Selector
 	if s == nil || len(s.MatchLabels)+len(s.MatchExpressions) == 0 {
-		return labels.Nothing(), errors.New("spec.selector: it doesn't say which Nodes are meant: set it, as to matchExpressions with key kubernetes.io/hostname and operator Exists for all")
+		return labels.Nothing(), errors.New("spec.selector: required for Node targets; to select all Nodes, use matchExpressions with key kubernetes.io/hostname and operator Exists")
 	}
 	out, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {
-		return labels.Nothing(), fmt.Errorf("spec.selector: %w; mend it", err)
+		return labels.Nothing(), fmt.Errorf("spec.selector: invalid label selector: %w", err)
 	}
 	return out, nil
 }
 
-// ScaleDownTaint is the key of the cluster autoscaler's taint, on a Node that it is about to take away.
+// ScaleDownTaint is the taint that the cluster autoscaler sets on a Node before deleting it.
 const ScaleDownTaint = "ToBeDeletedByClusterAutoscaler"
 
-// Excluded says that a Node of such labels is to be behind no load balancer: the label counts by presence, unless it says false.
+// Excluded reports whether a Node has the exclude-from-external-load-balancers label with any value
+// other than false.
 func Excluded(labels map[string]string) bool {
 	value, labelled := labels[corev1.LabelNodeExcludeBalancers]
 	if !labelled {
@@ -144,7 +148,7 @@ func Excluded(labels map[string]string) bool {
 	return err != nil || excluded
 }
 
-// list writes states as listed reads them, in order.
+// formatStates returns comma-separated key=state pairs, sorted by key.
 func list(states map[string]State) string {
 	var each []string
 	for _, key := range slices.Sorted(maps.Keys(states)) {
@@ -153,7 +157,7 @@ func list(states map[string]State) string {
 	return strings.Join(each, ",")
 }
 
-// listed reads key=state of each. What isn't written so is left out.
+// parseStates is the inverse of formatStates. It skips malformed pairs.
 func listed(status string) map[string]State {
 	out := map[string]State{}
 	for _, each := range strings.Split(status, ",") {

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// On Nodes each LoadBalancer speaks for itself, by namespace and name; whatever else is there is none of its business.
+// Each LoadBalancer records its state on a Node under namespace/name and changes nothing else.
 func TestWhatIsNotedOnNodes(t *testing.T) {
 	const a, b = "blue/api", "green/api"
 	mark := func(status string) map[string]string { return map[string]string{StatusAnnotation: status} }
@@ -21,14 +21,14 @@ func TestWhatIsNotedOnNodes(t *testing.T) {
 		d    Decision
 		want map[string]string
 	}{
-		"first":                     {nil, a, Decision{State: Adding, Hook: true}, mark("blue/api=adding")},
-		"of the same name":          {mark("blue/api=active"), b, Decision{State: Removing}, mark("blue/api=active,green/api=removing")},
-		"changes its own alone":     {mark("blue/api=active,green/api=removing"), a, Decision{State: Removed}, mark("blue/api=removed,green/api=removing")},
-		"one goes":                  {mark("blue/api=active,green/api=removed"), b, Decision{}, mark("blue/api=active")},
-		"the last goes":             {mark("blue/api=active"), a, Decision{}, map[string]string{}},
-		"what isn't ours stays":     {mark("up"), a, Decision{}, mark("up")},
-		"until there is a state":    {mark("up"), a, Decision{State: Active}, mark("blue/api=active")},
-		"asks nothing, hooks never": {beside, a, Decision{State: Active, Hook: true, Asked: serving}, func() map[string]string { m := maps.Clone(beside); m[StatusAnnotation] = "blue/api=active"; return m }()},
+		"first":                        {nil, a, Decision{State: Adding, Hook: true}, mark("blue/api=adding")},
+		"same name, other namespace":   {mark("blue/api=active"), b, Decision{State: Removing}, mark("blue/api=active,green/api=removing")},
+		"other states are kept":        {mark("blue/api=active,green/api=removing"), a, Decision{State: Removed}, mark("blue/api=removed,green/api=removing")},
+		"one state is removed":         {mark("blue/api=active,green/api=removed"), b, Decision{}, mark("blue/api=active")},
+		"last state is removed":        {mark("blue/api=active"), a, Decision{}, map[string]string{}},
+		"foreign value is kept":        {mark("up"), a, Decision{}, mark("up")},
+		"state replaces foreign value": {mark("up"), a, Decision{State: Active}, mark("blue/api=active")},
+		"no hook or desired state":     {beside, a, Decision{State: Active, Hook: true, Asked: serving}, func() map[string]string { m := maps.Clone(beside); m[StatusAnnotation] = "blue/api=active"; return m }()},
 	} {
 		before := maps.Clone(c.have)
 		got := Nodes.Annotate(c.have, c.key, c.d, clusterv1.HookPreDrain, false)
@@ -36,14 +36,14 @@ func TestWhatIsNotedOnNodes(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 		if Nodes.StateIn(got, c.key) != c.d.State || Nodes.Hooked(got, c.key) {
-			t.Errorf("%s: it reads as %q", name, Nodes.StateIn(got, c.key))
+			t.Errorf("%s: unexpected hook or state; state is %q", name, Nodes.StateIn(got, c.key))
 		}
 	}
 	if got := Nodes.Strip(beside); got[StatusAnnotation] != "" || got[NameAnnotation] != "kcp" || len(got) != len(beside)-1 {
-		t.Errorf("what is left: %v", got)
+		t.Errorf("Strip() = %v, want only the status annotation removed", got)
 	}
 	if got := Nodes.Named(mark("green/api=active,blue/api=removed,x")); len(got) != 2 || got[0] != a || got[1] != b {
-		t.Errorf("it names %v", got)
+		t.Errorf("LoadBalancersIn() = %v, want [blue/api green/api]", got)
 	}
 	for key, ok := range map[string]bool{a: true, "api": false, "/api": false, "blue/": false} {
 		if namespace, name, is := Nodes.Names(key, ""); is != ok || ok && (namespace != "blue" || name != "api") {
@@ -51,11 +51,11 @@ func TestWhatIsNotedOnNodes(t *testing.T) {
 		}
 	}
 	if namespace, name, ok := Machines.Names("api", "blue"); namespace != "blue" || name != "api" || !ok || Machines.Key("blue", "api") != "api" {
-		t.Errorf("a Machine's: %q, %q, %t", namespace, name, ok)
+		t.Errorf("Machines.ParseKey() = %q, %q, %t, want blue, api, true", namespace, name, ok)
 	}
 }
 
-// A selector of Nodes says something, and nothing of a Cluster.
+// Node targets require a non-empty selector and do not allow spec.clusterName.
 func TestSelectorsOfNodes(t *testing.T) {
 	of := func(s *metav1.LabelSelector) clusterv1.LoadBalancerSpec {
 		return clusterv1.LoadBalancerSpec{Selector: s}
@@ -89,6 +89,6 @@ func TestExcluded(t *testing.T) {
 		}
 	}
 	if Excluded(map[string]string{"x": "true"}) {
-		t.Error("though it has no such label")
+		t.Error("Excluded() = true without the label, want false")
 	}
 }

@@ -7,25 +7,27 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// MaxTargets is how many targets a TargetGroup holds.
+// MaxTargets is the maximum number of targets in a TargetGroup.
 const MaxTargets = 100
 
-// Resolved is a Machine or Node as it is to stand in a TargetGroup.
+// Resolved is the desired TargetGroup entry for a Machine or Node.
 type Resolved struct {
 	Name, UID, Zone string
-	// Addresses that may be used, the best first; none: those that it had are kept, so that a provider that forgets them for a
-	// moment cuts nobody off.
+	// Addresses are the usable addresses in order of preference. If there are none, the entry keeps
+	// its old ones, so that traffic continues when a provider briefly clears a Machine's addresses.
 	Addresses []string
-	// State is a Decision's Want; Absent: it is in no group.
+	// State is the desired state of the entry. Absent removes it.
 	State v1alpha1.TargetState
-	// Ready: false where it is known not to be; nil: nobody says so.
+	// Ready is false if the target is known not to be ready, and nil otherwise.
 	Ready *bool
 }
 
-// Place returns what a LoadBalancer's TargetGroups are to hold, given what they hold now. A target stays in its group, a new
-// one goes to the first that has room; so a change of one target changes one group. There is one group at least, and those
-// behind the last that holds something are left out. Targets are sorted by name; what else a group's target says, as its
-// weight, is kept. Neither argument is changed.
+// Place distributes targets over a LoadBalancer's TargetGroups and returns their new contents,
+// sorted by name. Existing targets stay in their group and new ones go to the first group with
+// room, so a change to one target affects only one group.
+//
+// Trailing empty groups are dropped, but there is always at least one group. Fields that Resolved
+// lacks, such as the weight, are preserved. The arguments are not modified.
 func Place(groups [][]v1alpha1.Target, targets []Resolved) [][]v1alpha1.Target {
 	at := map[string]int{}
 	had := map[string]v1alpha1.Target{}

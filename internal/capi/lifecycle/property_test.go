@@ -9,10 +9,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Whatever happens, in whatever order, and wherever the manager stops: no member is called removed while a proxy may send to
-// it, no hook is lifted before that without a way out, nothing serves before it is hooked, and the last active member is not
-// drained for what is only inferred. And then it ends: a fleet that answers, or whose silent proxies are fenced, lets go of
-// everything that is to leave, no hook is left behind, and at rest nothing is written.
+// These invariants must hold for any sequence of events and manager crashes:
+//
+//   - No target is reported as removed while it may have traffic.
+//   - No hook is released early, except in the documented cases.
+//   - No Machine starts serving before it has the hook.
+//   - An inferred cause never drains the last active target.
+//
+// Once all proxies respond or are fenced, every removal must complete and writes must stop.
 func TestMembersUnderAnyEvents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := LoadBalancer{
@@ -33,15 +37,15 @@ func TestMembersUnderAnyEvents(t *testing.T) {
 	})
 }
 
-// event is one of what may happen.
+// event applies a random event and returns its description.
 func (w *world) event(t *rapid.T) string {
 	m := w.machines[rapid.IntRange(0, len(w.machines)-1).Draw(t, "machine")]
 	i := rapid.IntRange(0, len(w.proxies)-1).Draw(t, "proxy")
-	// What a manager and a fleet do all the time comes most often.
+	// Routine manager and proxy events are repeated to make them more likely.
 	kind := rapid.SampledFrom([]string{
 		"manager", "manager", "manager", "manager", "stops", "stops", "apply", "apply", "apply", "report", "report", "report", "end", "healthy", "healthy",
 		"unhealthy", "delete", "disable", "enable", "updating", "updated", "deselect", "select", "addresses", "addressless", "dead", "remediated", "remediated", "dropped", "unhooked",
-		"pass", "clusterapi", "clusterapi", "freeze", "thaw", "silent", "back", "fence", "lost", "leaving", "clusterleaving", "again", "refuses", "takes",
+		"pass", "clusterapi", "clusterapi", "freeze", "unfreeze", "unreachable", "back", "fence", "lost", "leaving", "clusterleaving", "recreate", "rejectwrites", "acceptwrites",
 	}).Draw(t, "event")
 	switch kind {
 	case "manager":
@@ -69,7 +73,7 @@ func (w *world) event(t *rapid.T) string {
 	case "dead", "remediated":
 		m.Dead = m.exists
 		m.Deleting = m.Deleting || kind == "remediated"
-	case "dropped": // by a person, from the TargetGroup. Where status, hook and entry are lost at once, nobody can know of it
+	case "dropped": // A user removes the TargetGroup entry, unless it is the only remaining record of traffic.
 		if was := m.Placed; was != Absent {
 			if m.Placed = Absent; w.sends(m) && !m.Hook && slices.Contains([]State{"", Waiting, Removed, Disabled}, m.Was) {
 				m.Placed = was
@@ -77,7 +81,7 @@ func (w *world) event(t *rapid.T) string {
 				w.version++
 			}
 		}
-	case "unhooked": // by a person, who means it
+	case "unhooked": // A user removes the hook.
 		if !w.sends(m) {
 			m.Hook = false
 		}
@@ -85,25 +89,25 @@ func (w *world) event(t *rapid.T) string {
 		w.pass(4 * time.Minute)
 	case "clusterapi":
 		w.clusterAPI()
-	case "freeze", "thaw":
-		w.l.Frozen = map[string]string{"freeze": "paused", "thaw": ""}[kind]
-	case "refuses", "takes":
-		w.refuses = kind == "refuses"
-	case "silent", "back":
-		w.proxies[i].silent = kind == "silent"
+	case "freeze", "unfreeze":
+		w.l.Frozen = map[string]string{"freeze": "paused", "unfreeze": ""}[kind]
+	case "rejectwrites", "acceptwrites":
+		w.refuses = kind == "rejectwrites"
+	case "unreachable", "back":
+		w.proxies[i].silent = kind == "unreachable"
 	case "fence":
 		if w.proxies[i].silent {
 			w.fence(i)
 		}
-	case "lost": // the status, as clusterctl move loses it; hooks are annotations, and go along there
+	case "lost": // clusterctl move drops the status but keeps hooks, which are annotations.
 		if w.l.Hooked && m.Placed != Absent {
 			m.Was, m.untold = "", true
 		}
 	case "leaving":
-		w.l.Leaving = w.l.Leaving || rapid.IntRange(0, 9).Draw(t, "seldom") == 0
+		w.l.Leaving = w.l.Leaving || rapid.IntRange(0, 9).Draw(t, "chance") == 0
 	case "clusterleaving":
-		w.l.ClusterLeaving = w.l.ClusterLeaving || rapid.IntRange(0, 9).Draw(t, "seldom") == 0
-	case "again": // a new Machine takes the place of one that is gone
+		w.l.ClusterLeaving = w.l.ClusterLeaving || rapid.IntRange(0, 9).Draw(t, "chance") == 0
+	case "recreate": // A new Machine replaces a deleted one.
 		if !m.exists && m.Placed == Absent && !w.sends(m) {
 			m.exists, m.Member = true, Member{Name: m.Name, Selected: true, Addressed: true}
 		}
@@ -111,7 +115,7 @@ func (w *world) event(t *rapid.T) string {
 	return fmt.Sprintf("%s(%s,%d)", kind, m.Name, i)
 }
 
-// settle lets everybody do their part until nothing happens any more, and holds the end to what it must be.
+// settle runs the model without faults until it converges, and checks the final state.
 func (w *world) settle() {
 	w.l.Frozen, w.refuses = "", false
 	for i, p := range w.proxies {
@@ -131,25 +135,26 @@ func (w *world) settle() {
 		w.pass(time.Minute)
 	}
 	if writes > 0 {
-		w.breach("%d writes at rest", writes)
+		w.breach("got %d writes in steady state, want 0", writes)
 	}
 	for _, m := range w.machines {
 		switch leaves := m.leaves(w.l); {
 		case m.exists && m.Deleting:
-			w.breach("%s is being deleted still, %s, hook %v", m.Name, m.Was, m.Hook)
+			w.breach("%s is still being deleted: state %s, hook %v", m.Name, m.Was, m.Hook)
 		case !m.exists && m.Placed != Absent:
-			w.breach("%s is gone, and listed", m.Name)
+			w.breach("%s is deleted but still in the TargetGroup", m.Name)
 		case m.exists && leaves && (m.Hook || m.Was != Removed):
-			w.breach("%s is to leave, and is %s, hook %v", m.Name, m.Was, m.Hook)
+			w.breach("%s should be removed, but has state %s, hook %v", m.Name, m.Was, m.Hook)
 		case m.exists && leaves && !w.l.Leaving && m.Placed != Absent:
-			w.breach("%s isn't selected, and listed", m.Name)
+			w.breach("%s is deselected but still in the TargetGroup", m.Name)
 		case m.exists && !leaves && w.l.Hooked && !w.l.ClusterLeaving && m.Placed == serving && !m.Hook:
 			w.breach("%s serves without its hook", m.Name)
 		}
 	}
 }
 
-// A proxy that has fallen silent holds a Machine up to maxWait with the policy Release, and until it is fenced with Block.
+// An unreachable proxy blocks Machine deletion until maxWait with the Release policy, and until the
+// proxy is fenced with the Block policy.
 func TestASilentProxyHoldsAMachineNoLongerThanThePolicySays(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		l := hooked
@@ -170,21 +175,21 @@ func TestASilentProxyHoldsAMachineNoLongerThanThePolicySays(t *testing.T) {
 		round(5)
 		m := w.machines[0]
 		if m.Was != Active || !m.Hook {
-			t.Fatalf("release %v: it is %s, hook %v", release, m.Was, m.Hook)
+			t.Fatalf("release %v: got state %s, hook %v; want active with a hook", release, m.Was, m.Hook)
 		}
 		w.proxies[1].silent = true
 		m.Deleting = true
 		w.pass(9 * time.Minute)
 		if round(5); !m.exists || !m.Hook || m.Was != Removing {
-			t.Fatalf("release %v: before maxWait it is %s, hook %v", release, m.Was, m.Hook)
+			t.Fatalf("release %v: got state %s, hook %v before maxWait; want removing with a hook", release, m.Was, m.Hook)
 		}
 		w.pass(time.Hour)
 		if round(5); m.exists == release {
-			t.Fatalf("release %v: after maxWait it exists: %v", release, m.exists)
+			t.Fatalf("release %v: Machine exists after maxWait = %v, want %v", release, m.exists, !release)
 		}
 		w.fence(1)
 		if round(5); m.exists {
-			t.Errorf("release %v: it is held though nobody sends", release)
+			t.Errorf("release %v: Machine still exists after the proxy was fenced", release)
 		}
 		if len(w.breaches) > 0 {
 			t.Error(w.breaches)

@@ -16,34 +16,34 @@ import (
 
 func TestAddresses(t *testing.T) {
 	for name, c := range map[string]struct {
-		have  string // type=value, with blanks between
+		have  string // space-separated type=value pairs
 		types []string
 		own   []string
 		want  string
 	}{
-		"no address yet":                         {"", nil, nil, ""},
-		"the inner one first":                    {"ExternalIP=203.0.113.4 InternalIP=10.0.0.4", nil, nil, "10.0.0.4"},
-		"the outer one, where that is asked for": {"ExternalIP=203.0.113.4 InternalIP=10.0.0.4", []string{"ExternalIP", "InternalIP"}, nil, "203.0.113.4"},
-		"the outer one alone":                    {"InternalIP=10.0.0.4", []string{"ExternalIP"}, nil, ""},
-		"all of them called outer":               {"ExternalIP=10.0.0.4 ExternalIP=10.0.0.5", nil, nil, "10.0.0.4"},
-		"one of each family":                     {"InternalIP=10.0.0.4 InternalIP=fd00::4 InternalIP=10.0.0.5 InternalIP=fd00::5", nil, nil, "10.0.0.4 fd00::4"},
-		"IPv6 first makes no difference":         {"InternalIP=fd00::4 InternalIP=10.0.0.4", nil, nil, "10.0.0.4 fd00::4"},
-		"each family's best type":                {"ExternalIP=2001:db8::4 ExternalIP=203.0.113.4 InternalIP=10.0.0.4", nil, nil, "10.0.0.4 2001:db8::4"},
-		"with a mask":                            {"InternalIP=10.0.0.4/24 InternalIP=fd00::4/64", nil, nil, "10.0.0.4 fd00::4"},
-		"with brackets":                          {"InternalIP=[fd00::4]", nil, nil, "fd00::4"},
-		"IPv4 written as IPv6":                   {"InternalIP=::ffff:10.0.0.4", nil, nil, "10.0.0.4"},
-		"the load balancer's own":                {"InternalIP=192.0.2.7 InternalIP=10.0.0.4", nil, []string{"192.0.2.7", "api.example.com"}, "10.0.0.4"},
-		"only the load balancer's own":           {"InternalIP=192.0.2.7/32", nil, []string{"192.0.2.7"}, ""},
-		"link-local, zoned, multicast, none":     {"InternalIP=169.254.0.4 InternalIP=fe80::4 InternalIP=fd00::4%eth0 InternalIP=224.0.0.1 InternalIP=0.0.0.0", nil, nil, ""},
-		"loopback beside another":                {"InternalIP=127.0.0.1 ExternalIP=203.0.113.4", nil, nil, "203.0.113.4"},
-		"loopback alone":                         {"InternalIP=127.0.77.4", nil, nil, "127.0.77.4"},
-		"no address, but names":                  {"Hostname=cp-1 ExternalDNS=cp-1.example.com InternalDNS=CP-1.Internal.", nil, nil, "cp-1.internal"},
-		"an address beside a name":               {"InternalDNS=cp-1.internal ExternalIP=203.0.113.4", nil, nil, "203.0.113.4"},
-		"a host name is asked for":               {"Hostname=cp-1", []string{"InternalIP", "Hostname"}, nil, "cp-1"},
-		"an address that is called a name":       {"InternalDNS=10.0.0.4", nil, nil, "10.0.0.4"},
-		"a name that is called an address":       {"InternalIP=cp-1.internal", nil, nil, ""},
-		"what is neither":                        {"InternalIP=10.0.0 InternalDNS=cp_1", nil, nil, ""},
-		"a type that is unknown":                 {"WeirdIP=10.0.0.4", nil, nil, ""},
+		"no address yet":                        {"", nil, nil, ""},
+		"InternalIP is preferred by default":    {"ExternalIP=203.0.113.4 InternalIP=10.0.0.4", nil, nil, "10.0.0.4"},
+		"ExternalIP is preferred on request":    {"ExternalIP=203.0.113.4 InternalIP=10.0.0.4", []string{"ExternalIP", "InternalIP"}, nil, "203.0.113.4"},
+		"no address of the requested type":      {"InternalIP=10.0.0.4", []string{"ExternalIP"}, nil, ""},
+		"only ExternalIPs":                      {"ExternalIP=10.0.0.4 ExternalIP=10.0.0.5", nil, nil, "10.0.0.4"},
+		"one of each family":                    {"InternalIP=10.0.0.4 InternalIP=fd00::4 InternalIP=10.0.0.5 InternalIP=fd00::5", nil, nil, "10.0.0.4 fd00::4"},
+		"IPv6 first makes no difference":        {"InternalIP=fd00::4 InternalIP=10.0.0.4", nil, nil, "10.0.0.4 fd00::4"},
+		"each family's best type":               {"ExternalIP=2001:db8::4 ExternalIP=203.0.113.4 InternalIP=10.0.0.4", nil, nil, "10.0.0.4 2001:db8::4"},
+		"with a mask":                           {"InternalIP=10.0.0.4/24 InternalIP=fd00::4/64", nil, nil, "10.0.0.4 fd00::4"},
+		"with brackets":                         {"InternalIP=[fd00::4]", nil, nil, "fd00::4"},
+		"IPv4 written as IPv6":                  {"InternalIP=::ffff:10.0.0.4", nil, nil, "10.0.0.4"},
+		"load balancer address is skipped":      {"InternalIP=192.0.2.7 InternalIP=10.0.0.4", nil, []string{"192.0.2.7", "api.example.com"}, "10.0.0.4"},
+		"only the load balancer address":        {"InternalIP=192.0.2.7/32", nil, []string{"192.0.2.7"}, ""},
+		"link-local, zoned, multicast, none":    {"InternalIP=169.254.0.4 InternalIP=fe80::4 InternalIP=fd00::4%eth0 InternalIP=224.0.0.1 InternalIP=0.0.0.0", nil, nil, ""},
+		"loopback and another address":          {"InternalIP=127.0.0.1 ExternalIP=203.0.113.4", nil, nil, "203.0.113.4"},
+		"loopback alone":                        {"InternalIP=127.0.77.4", nil, nil, "127.0.77.4"},
+		"no address, but names":                 {"Hostname=cp-1 ExternalDNS=cp-1.example.com InternalDNS=CP-1.Internal.", nil, nil, "cp-1.internal"},
+		"IP address is preferred over DNS name": {"InternalDNS=cp-1.internal ExternalIP=203.0.113.4", nil, nil, "203.0.113.4"},
+		"Hostname on request":                   {"Hostname=cp-1", []string{"InternalIP", "Hostname"}, nil, "cp-1"},
+		"IP address with a DNS type":            {"InternalDNS=10.0.0.4", nil, nil, "10.0.0.4"},
+		"DNS name with an IP type":              {"InternalIP=cp-1.internal", nil, nil, ""},
+		"malformed values":                      {"InternalIP=10.0.0 InternalDNS=cp_1", nil, nil, ""},
+		"a type that is unknown":                {"WeirdIP=10.0.0.4", nil, nil, ""},
 	} {
 		var have []Address
 		for _, s := range strings.Fields(c.have) {
@@ -51,12 +51,13 @@ func TestAddresses(t *testing.T) {
 			have = append(have, Address{kind, value})
 		}
 		if got := strings.Join(Addresses(have, c.types, OwnAddresses(c.own...)), " "); got != c.want {
-			t.Errorf("%s: %q, not %q", name, got, c.want)
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// Whatever a provider writes, what comes out may be written to a TargetGroup, and is never the load balancer's own.
+// For any input, the selected addresses are valid in a TargetGroup and exclude the load balancer's
+// address.
 func TestAddressesAreThoseThatATargetGroupTakes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		own := rapid.StringMatching(`(10\.0\.0\.[1-3]|fd00::[1-3])`).Draw(t, "own")
@@ -72,10 +73,10 @@ func TestAddressesAreThoseThatATargetGroupTakes(t *testing.T) {
 		for _, a := range got {
 			switch ip, err := netip.ParseAddr(a); {
 			case err != nil && (len(got) > 1 || len(a) > 253 || a == ""):
-				t.Fatalf("%q of %v", got, have)
+				t.Fatalf("got invalid addresses %q for input %v", got, have)
 			case err != nil:
 			case a == own || ip.String() != a || ip.IsLinkLocalUnicast():
-				t.Fatalf("%q of %v", got, have)
+				t.Fatalf("got invalid addresses %q for input %v", got, have)
 			case ip.Is4():
 				four++
 			default:
@@ -83,7 +84,7 @@ func TestAddressesAreThoseThatATargetGroupTakes(t *testing.T) {
 			}
 		}
 		if four > 1 || six > 1 {
-			t.Fatalf("%q of %v", got, have)
+			t.Fatalf("got invalid addresses %q for input %v", got, have)
 		}
 	})
 }
@@ -111,24 +112,24 @@ func TestPlace(t *testing.T) {
 	have := [][]v1alpha1.Target{{{Name: "b", UID: "uid-b", Addresses: []string{"10.0.0.2"}, State: serving, Weight: &weight}}}
 	got := Place(have, []Resolved{target("c"), target("b", func(r *Resolved) { r.Addresses, r.State = nil, draining }), target("a"), target("x", func(r *Resolved) { r.State = Absent })})
 	if want := "a:Serving:10.0.0.4 b:Draining:10.0.0.2 c:Serving:10.0.0.4"; show(got) != want {
-		t.Errorf("%s, not %s", show(got), want)
+		t.Errorf("got %s, want %s", show(got), want)
 	}
 	if w := got[0][1].Weight; w == nil || *w != 3 {
-		t.Errorf("weight %v", w)
+		t.Errorf("weight = %v, want 3", w)
 	}
 	if show(have) != "b:Serving:10.0.0.2" {
-		t.Errorf("what it was given is %s now", show(have))
+		t.Errorf("Place modified its input: %s", show(have))
 	}
 	reborn := Place(have, []Resolved{{Name: "b", UID: "uid-new", State: serving}})
 	if show(reborn) != "b:Serving:" || reborn[0][0].Weight != nil {
-		t.Errorf("one that was born again inherits: %s", show(reborn))
+		t.Errorf("recreated target inherited the old address or weight: %s", show(reborn))
 	}
 	if got := Place(nil, nil); len(got) != 1 || len(got[0]) != 0 {
-		t.Errorf("of nothing: %v", got)
+		t.Errorf("Place(nil, nil) = %v, want one empty group", got)
 	}
 }
 
-// One target's change changes one group, whatever their number, and no group holds more than it may.
+// Adding or removing a target changes at most one group, and no group exceeds MaxTargets.
 func TestTargetsStayInTheirGroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		alive := map[string]bool{}
@@ -156,7 +157,7 @@ func TestTargetsStayInTheirGroups(t *testing.T) {
 			changed, total := 0, 0
 			for i, g := range groups {
 				if len(g) > MaxTargets {
-					t.Fatalf("group %d holds %d", i, len(g))
+					t.Fatalf("group %d has %d targets, want at most MaxTargets", i, len(g))
 				}
 				if total += len(g); i >= len(before) || !slices.EqualFunc(g, before[i], func(a, b v1alpha1.Target) bool { return a.UID == b.UID }) {
 					changed++
@@ -195,20 +196,20 @@ func TestWhichMachinesALoadBalancerHas(t *testing.T) {
 		selects bool
 		err     string
 	}{
-		"If Spec.Selector is not defined": {lb(named), "my-cluster", true, ""},
-		"an empty one counts as none":     {lb(named, empty), "my-cluster", true, ""},
-		"as the proposal prints it":       {lb(printed), "my-cluster", true, ""},
-		"of another Cluster":              {lb(func(s *clusterv1.LoadBalancerSpec) { s.ClusterName = "other" }), "other", false, ""},
-		"one of its own":                  {lb(named, workers), "my-cluster", false, ""},
-		"that doesn't parse":              {lb(named, broken), "my-cluster", false, "spec.selector"},
-		"neither":                         {lb(), "", false, "spec.clusterName"},
+		"no selector":               {lb(named), "my-cluster", true, ""},
+		"empty selector":            {lb(named, empty), "my-cluster", true, ""},
+		"explicit default selector": {lb(printed), "my-cluster", true, ""},
+		"different Cluster":         {lb(func(s *clusterv1.LoadBalancerSpec) { s.ClusterName = "other" }), "other", false, ""},
+		"custom selector":           {lb(named, workers), "my-cluster", false, ""},
+		"invalid selector":          {lb(named, broken), "my-cluster", false, "spec.selector"},
+		"neither":                   {lb(), "", false, "spec.clusterName"},
 	} {
 		s, err := Selector(c.l)
 		if (err == nil) != (c.err == "") || err != nil && !strings.HasPrefix(err.Error(), c.err) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if s.Matches(machine) != c.selects || ClusterName(c.l) != c.cluster {
-			t.Errorf("%s: selects %v, of Cluster %q", name, s.Matches(machine), ClusterName(c.l))
+			t.Errorf("%s: unexpected result: matches = %v, Cluster = %q", name, s.Matches(machine), ClusterName(c.l))
 		}
 	}
 	for _, c := range []struct {
@@ -221,7 +222,7 @@ func TestWhichMachinesALoadBalancerHas(t *testing.T) {
 		{map[string]string{NameAnnotation: "another"}, map[string]string{NameAnnotation: "my-cluster-control-plane-lb"}, "", clusterv1.RoleWorkload},
 		{map[string]string{NameAnnotation: "my-cluster-control-plane-lb"}, nil, clusterv1.RoleWorkload, clusterv1.RoleWorkload},
 		{nil, nil, clusterv1.RoleControlPlane, clusterv1.RoleControlPlane},
-		{map[string]string{clusterv1.ClassAnnotation: "edge"}, nil, "", clusterv1.RoleWorkload}, // which is for prod-api
+		{map[string]string{clusterv1.ClassAnnotation: "edge"}, nil, "", clusterv1.RoleWorkload}, // The class annotation implies the name prod-api.
 	} {
 		if got := RoleOf(lb(func(s *clusterv1.LoadBalancerSpec) { s.Role = c.spec }), NamedBy("prod", c.cluster, c.controlPlane)); got != c.want {
 			t.Errorf("%+v: %s", c, got)
@@ -229,7 +230,7 @@ func TestWhichMachinesALoadBalancerHas(t *testing.T) {
 	}
 }
 
-// The LoadBalancer of a Cluster that names a class has a name of its own, which fits a label.
+// Generated LoadBalancer names are unique and are valid label values.
 func TestWhichLoadBalancerIsMade(t *testing.T) {
 	class := map[string]string{clusterv1.ClassAnnotation: "edge"}
 	if got := NamedBy("prod", class, nil); got != "prod-api" {
@@ -263,13 +264,13 @@ func TestWhichMachinesGetTheLabel(t *testing.T) {
 		named    string
 		want     bool
 	}{
-		"of the control plane":     {of(), false, "lb", true},
-		"it has it":                {of(NameLabel, "lb"), false, "lb", false},
-		"it has another":           {of(NameLabel, "old"), false, "lb", true},
-		"a worker":                 {worker, false, "lb", false},
-		"of another Cluster":       {of(ClusterNameLabel, "other"), false, "lb", false},
-		"it is being deleted":      {of(), true, "lb", false},
-		"the Cluster names nobody": {of(), false, "", false},
+		"control plane Machine": {of(), false, "lb", true},
+		"already labeled":       {of(NameLabel, "lb"), false, "lb", false},
+		"different label value": {of(NameLabel, "old"), false, "lb", true},
+		"a worker":              {worker, false, "lb", false},
+		"different Cluster":     {of(ClusterNameLabel, "other"), false, "lb", false},
+		"it is being deleted":   {of(), true, "lb", false},
+		"no LoadBalancer name":  {of(), false, "", false},
 	} {
 		if got := WantsLabel(c.machine, c.deleting, "my-cluster", c.named); got != c.want {
 			t.Errorf("%s: %v", name, got)

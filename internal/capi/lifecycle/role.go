@@ -12,15 +12,15 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Labels of Cluster API, and of the load balancer proposal for it, on Machines.
+// Machine labels defined by Cluster API and its load balancer proposal.
 const (
 	ClusterNameLabel  = "cluster.x-k8s.io/cluster-name"
 	ControlPlaneLabel = "cluster.x-k8s.io/control-plane"
-	// NameLabel names the LoadBalancer of the Cluster's control plane; its annotation of the same name tells the state.
+	// NameLabel holds the name of the Cluster's control plane LoadBalancer.
 	NameLabel = "loadbalancer.cluster.x-k8s.io/name"
 )
 
-// ClusterName of a LoadBalancer; "": it is of none.
+// ClusterName returns the name of the LoadBalancer's Cluster, or "" if it specifies none.
 func ClusterName(l *clusterv1.LoadBalancer) string {
 	if l.Spec.ClusterName != "" {
 		return l.Spec.ClusterName
@@ -31,8 +31,9 @@ func ClusterName(l *clusterv1.LoadBalancer) string {
 	return ""
 }
 
-// NamedBy is the LoadBalancer that a Cluster of that name calls its control plane's, by an annotation of itself or else of its
-// control plane object, or which is made for it because it names a class; "": none.
+// ControlPlaneLoadBalancerName returns the name of a Cluster's control plane LoadBalancer, given
+// the Cluster's name and the annotations of the Cluster and its control plane object. It returns ""
+// if the annotations specify neither a LoadBalancer nor a class.
 func NamedBy(name string, cluster, controlPlane map[string]string) string {
 	switch {
 	case cluster[NameAnnotation] != "":
@@ -45,10 +46,11 @@ func NamedBy(name string, cluster, controlPlane map[string]string) string {
 	return ""
 }
 
-// maxName is how long a LoadBalancer's name may be, for it is a label value too.
+// maxName limits the length of a LoadBalancer name, which is also used as a label value.
 const maxName = 63
 
-// MadeFor is the name of the LoadBalancer that is made for a Cluster's control plane, where none is named.
+// DefaultLoadBalancerName returns the name of the control plane LoadBalancer that is created for a
+// Cluster that does not specify a name.
 func MadeFor(cluster string) string {
 	const suffix = "-api"
 	if len(cluster)+len(suffix) <= maxName {
@@ -59,7 +61,8 @@ func MadeFor(cluster string) string {
 	return strings.TrimRight(cluster[:maxName-len(suffix)-len(short)], "-.") + short + suffix
 }
 
-// RoleOf a LoadBalancer of whose Cluster it is known which one it names.
+// RoleOf returns a LoadBalancer's effective role. named is the result of
+// ControlPlaneLoadBalancerName for its Cluster.
 func RoleOf(l *clusterv1.LoadBalancer, named string) clusterv1.Role {
 	switch {
 	case l.Spec.Role != "":
@@ -70,26 +73,26 @@ func RoleOf(l *clusterv1.LoadBalancer, named string) clusterv1.Role {
 	return clusterv1.RoleWorkload
 }
 
-// Selector says which Machines of its namespace are a LoadBalancer's targets: those that spec.selector selects; where that
-// isn't defined, those of its Cluster that name it. An error says which field is to be mended, and selects nothing.
+// Selector returns the selector for a LoadBalancer's Machines. If spec.selector is empty, it
+// selects the Cluster's Machines whose NameLabel is the LoadBalancer's name. On error, the selector
+// matches nothing.
 func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	if s := l.Spec.Selector; s != nil && len(s.MatchLabels)+len(s.MatchExpressions) > 0 {
 		out, err := metav1.LabelSelectorAsSelector(s)
 		if err != nil {
-			return labels.Nothing(), fmt.Errorf("spec.selector: %w; mend it", err)
+			return labels.Nothing(), fmt.Errorf("spec.selector: invalid label selector: %w", err)
 		}
 		return out, nil
 	}
 	name := ClusterName(l)
 	if name == "" {
-		return labels.Nothing(), errors.New("spec.clusterName: neither it nor a selector says which Machines are meant: set one of them")
+		return labels.Nothing(), errors.New("spec.clusterName: required to select Machines when spec.selector is empty; set one of the two fields")
 	}
 	return labels.SelectorFromSet(labels.Set{ClusterNameLabel: name, NameLabel: l.Name}), nil
 }
 
-// WantsLabel says whether a Machine is to get the label that names a LoadBalancer, so that the default selector finds it: it
-// is of the control plane of the Cluster that names the LoadBalancer, and isn't being deleted. Whether somebody else gave it
-// another name is for the API server to say, which knows who owns the label.
+// NeedsLabel reports whether a control plane Machine needs NameLabel so that the default selector
+// matches it. If another field manager set a different value, the API server detects the conflict.
 func WantsLabel(machine labels.Set, deleting bool, cluster, named string) bool {
 	_, controlPlane := machine[ControlPlaneLabel]
 	return named != "" && controlPlane && !deleting && machine[ClusterNameLabel] == cluster && machine[NameLabel] != named

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Strip returns annotations without what any LoadBalancer wrote there: its state, its hook of whatever type, what it
-// asked, and the names of LoadBalancers that went with the states. What others wrote stays: so does a NameAnnotation that a control plane gives to its
-// Machines, a hook of somebody else, and the annotation disabled, which is a person's. The map that it is given isn't changed.
+// Strip returns a copy of annotations without the states, desired states, hooks and names that
+// Annotate wrote for any LoadBalancer. It keeps annotations from other writers, including their
+// hooks, the disabled annotation and a NameAnnotation propagated from the control plane object.
 func Strip(annotations map[string]string) map[string]string {
 	out := annotations
 	for name := range statesIn(annotations) {
@@ -20,7 +20,7 @@ func Strip(annotations map[string]string) map[string]string {
 	return out
 }
 
-// HookedByAny says that annotations hold a hook of any LoadBalancer.
+// HasAnyHook reports whether annotations contain the deletion hook of any LoadBalancer.
 func HookedByAny(annotations map[string]string) bool {
 	for key, value := range annotations {
 		if isHook(key, value) {

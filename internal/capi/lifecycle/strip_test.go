@@ -7,7 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// Of whatever LoadBalancers: what they wrote goes, what others wrote stays.
+// Strip removes the annotations of all LoadBalancers and keeps those from other writers.
 func TestStrip(t *testing.T) {
 	ours := func(before map[string]string, names ...string) map[string]string {
 		for _, n := range names {
@@ -25,21 +25,21 @@ func TestStrip(t *testing.T) {
 	}
 	named := map[string]string{NameAnnotation: "api"}
 	for name, c := range map[string]struct{ have, want map[string]string }{
-		"nothing":                       {nil, nil},
-		"of one":                        {ours(nil, "api"), nil},
-		"of two":                        {ours(nil, "api", "internal"), nil},
-		"beside others'":                {ours(theirs, "api"), theirs},
-		"a name that its control plane": {ours(map[string]string{NameAnnotation: "theirs"}, "api"), map[string]string{NameAnnotation: "theirs"}},
-		"a hook whose state is lost":    {map[string]string{HookKey(clusterv1.HookPreTerminate, "api"): HookValue}, nil},
-		"a name alone":                  {named, named},
-		"a state that nobody can read":  {map[string]string{NameAnnotation: "a,b", StatusAnnotation: "active"}, map[string]string{NameAnnotation: "a,b"}},
+		"nothing":                     {nil, nil},
+		"one LoadBalancer":            {ours(nil, "api"), nil},
+		"two LoadBalancers":           {ours(nil, "api", "internal"), nil},
+		"unrelated annotations":       {ours(theirs, "api"), theirs},
+		"name from the control plane": {ours(map[string]string{NameAnnotation: "theirs"}, "api"), map[string]string{NameAnnotation: "theirs"}},
+		"a hook whose state is lost":  {map[string]string{HookKey(clusterv1.HookPreTerminate, "api"): HookValue}, nil},
+		"a name alone":                {named, named},
+		"malformed state":             {map[string]string{NameAnnotation: "a,b", StatusAnnotation: "active"}, map[string]string{NameAnnotation: "a,b"}},
 	} {
 		before := maps.Clone(c.have)
 		if got := Strip(c.have); !maps.Equal(got, c.want) {
 			t.Errorf("%s: %v", name, got)
 		}
 		if !maps.Equal(before, c.have) {
-			t.Errorf("%s: what it was given is %v now", name, c.have)
+			t.Errorf("%s: Strip modified its input: %v", name, c.have)
 		}
 	}
 }

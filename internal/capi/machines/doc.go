@@ -1,11 +1,10 @@
-// Package machines turns Machines of Cluster API, or Nodes of the hub, and what the TargetGroups of a LoadBalancer hold of
-// them into what these are to hold next:
+// Package machines computes the TargetGroups of a LoadBalancer whose targets are Cluster API
+// Machines or hub Nodes. It applies the rules of package lifecycle and performs no I/O.
 //
-//	Machines, Nodes ─ Read ─┐
-//	TargetGroups, proxies ──┼─▶ Make ─▶ Plan ─┬─▶ TargetGroups
-//	Cluster, LoadBalancer ──┘  member.Decide   ├─▶ hook and state of each Machine, state of each Node
-//	                                           └─▶ LoadBalancer.status.targets
+//	Machines, Nodes ─ Read ─┐              ┌─▶ TargetGroups
+//	TargetGroups, proxies ──┼─▶ NewPlan ───┼─▶ Machine and Node annotations
+//	Cluster, LoadBalancer ──┘              └─▶ LoadBalancer.status.targets
 //
-// It calls nothing. What is in neither a Plan's members nor its TargetGroups was found to be gone. While nothing may move, a
-// Plan's TargetGroups are those that there are, with whoever they name, whether he is seen or not.
+// A target that appears in neither Plan.Targets nor Plan.Groups has been fully removed. While the
+// LoadBalancer is frozen, the plan keeps all TargetGroup entries, even those without a Machine.
 package machines

@@ -9,44 +9,44 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// Machine is what is read of a Machine or Node. Two that are equal are alike for a Plan.
+// Machine holds all fields of a Machine or Node that affect a Plan.
 type Machine struct {
 	Name, UID, Zone     string
 	Labels, Annotations map[string]string
 	Addresses           []lifecycle.Address
-	// Deleting: it has a deletion timestamp.
+	// Deleting is true if the object has a deletion timestamp.
 	Deleting bool
-	// Dead: Cluster API's health check has given it up, by its condition HealthCheckSucceeded: for its Node's conditions, or because
-	// somebody asks for its remediation. That says nothing of what it serves.
+	// Unhealthy is true if the HealthCheckSucceeded condition is false, because of Node conditions or
+	// a remediation request. The Machine may still be serving traffic.
 	Dead bool
-	// Cause inferred to take it out.
+	// Cause is the inferred reason to drain the target, if any.
 	Cause lifecycle.Cause
-	// Ready is the status of the condition that says whether it can serve: True, False or Unknown; "": nothing says so. Of a control
-	// plane's it is that of its API server's Pod, where that is told; else the Node's.
+	// Ready is the status of the APIServerPodHealthy condition if there is one, and otherwise the
+	// Node's readiness. It is "True", "False", "Unknown", or "" if neither is reported.
 	Ready string
 }
 
-// Cluster whose Machine it is; "": none's.
+// Cluster returns the name of the Machine's Cluster, or "" if it has none.
 func (m *Machine) Cluster() string { return m.Labels[lifecycle.ClusterNameLabel] }
 
-// Disabled by a person.
+// Disabled reports whether a user has set the disabled annotation.
 func (m *Machine) Disabled() bool {
 	_, ok := m.Annotations[clusterv1.DisabledAnnotation]
 	return ok
 }
 
-// Still is why nobody may write it now; "": one may.
+// PauseReason returns why the Machine must not be modified, or "" if it may be.
 func (m *Machine) Still() string {
 	if _, ok := m.Annotations[clusterv1.MoveAnnotation]; ok {
-		return "it moves to another hub"
+		return "the Machine is being moved to another management cluster"
 	}
 	if _, ok := m.Annotations[clusterv1.PausedAnnotation]; ok {
-		return "it is paused"
+		return "the Machine is paused"
 	}
 	return ""
 }
 
-// Read reads a Machine, in Cluster API's v1beta2 or v1beta1. What isn't as the API has it counts as absent.
+// Read converts a v1beta1 or v1beta2 Cluster API Machine. It ignores malformed fields.
 func Read(u *unstructured.Unstructured) Machine {
 	m := Machine{
 		Name: u.GetName(), UID: string(u.GetUID()), Labels: u.GetLabels(), Annotations: u.GetAnnotations(),
@@ -82,7 +82,7 @@ func word(u *unstructured.Unstructured, fields ...string) string {
 	return s
 }
 
-// list reads a list of objects; it is shared with u.
+// nestedObjects returns the objects in a list field without copying them.
 func list(u *unstructured.Unstructured, fields ...string) []map[string]any {
 	v, _, err := unstructured.NestedFieldNoCopy(u.Object, fields...)
 	if err != nil {

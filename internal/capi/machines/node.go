@@ -9,11 +9,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// maxZone is how long a target's zone may be.
+// maxZone is the maximum length of a target's zone.
 const maxZone = 63
 
-// ReadNode reads a Node of the hub. Of its annotations only those count that are ours. One of which nobody has heard for a while
-// counts as not ready.
+// ReadNode converts a Node, keeping only the status and disabled annotations. A Node whose Ready
+// condition is Unknown or missing counts as not ready.
 func ReadNode(n *corev1.Node) Machine {
 	m := Machine{
 		Name: n.Name, UID: string(n.UID), Labels: n.Labels, Annotations: maps.Clone(n.Annotations), Deleting: n.DeletionTimestamp != nil, Ready: "False",
@@ -38,7 +38,8 @@ func ReadNode(n *corev1.Node) Machine {
 	return m
 }
 
-// Trim returns what ReadNode reads of a Node, and its versions, and leaves the rest out: a cache holds thousands. It changes n.
+// Trim drops the fields that ReadNode does not need, to reduce the memory used by the Node cache.
+// It modifies the annotations of n.
 func Trim(n *corev1.Node) *corev1.Node {
 	out := &corev1.Node{ObjectMeta: n.ObjectMeta}
 	out.TypeMeta, out.ManagedFields, out.OwnerReferences, out.Finalizers = n.TypeMeta, nil, nil, nil

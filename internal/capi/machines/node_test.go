@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// node is a Node as a kubelet keeps it.
+// node returns a typical ready Node with the given changes applied.
 func node(change ...func(*corev1.Node)) *corev1.Node {
 	n := &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{
@@ -48,13 +48,13 @@ func TestReadNode(t *testing.T) {
 		"plain": {func(*corev1.Node) {}, func(m Machine) bool {
 			return m.Ready == "True" && m.Zone == "z" && len(m.Addresses) == 2 && m.Cause == ""
 		}},
-		"not ready":    {readiness(corev1.ConditionFalse), func(m Machine) bool { return m.Ready == "False" }},
-		"not heard of": {readiness(corev1.ConditionUnknown), func(m Machine) bool { return m.Ready == "False" }},
-		"says nothing": {func(n *corev1.Node) { n.Status.Conditions = nil }, func(m Machine) bool { return m.Ready == "False" }},
-		"scaled down":  {func(n *corev1.Node) { n.Spec.Taints[0].Key = lifecycle.ScaleDownTaint }, func(m Machine) bool { return m.Cause == lifecycle.ScaleDown }},
-		"cordoned":     {func(n *corev1.Node) { n.Spec.Unschedulable = true }, func(m Machine) bool { return reflect.DeepEqual(m, ReadNode(node())) }},
-		"disabled":     {func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }, func(m Machine) bool { return m.Disabled() }},
-		"is deleted":   {func(n *corev1.Node) { n.DeletionTimestamp = &metav1.Time{} }, func(m Machine) bool { return m.Deleting }},
+		"not ready":         {readiness(corev1.ConditionFalse), func(m Machine) bool { return m.Ready == "False" }},
+		"readiness unknown": {readiness(corev1.ConditionUnknown), func(m Machine) bool { return m.Ready == "False" }},
+		"no conditions":     {func(n *corev1.Node) { n.Status.Conditions = nil }, func(m Machine) bool { return m.Ready == "False" }},
+		"scaled down":       {func(n *corev1.Node) { n.Spec.Taints[0].Key = lifecycle.ScaleDownTaint }, func(m Machine) bool { return m.Cause == lifecycle.ScaleDown }},
+		"cordoned":          {func(n *corev1.Node) { n.Spec.Unschedulable = true }, func(m Machine) bool { return reflect.DeepEqual(m, ReadNode(node())) }},
+		"disabled":          {func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }, func(m Machine) bool { return m.Disabled() }},
+		"is deleted":        {func(n *corev1.Node) { n.DeletionTimestamp = &metav1.Time{} }, func(m Machine) bool { return m.Deleting }},
 		"paused, moved": {func(n *corev1.Node) {
 			n.Annotations[clusterv1.PausedAnnotation] = ""
 			n.Annotations[clusterv1.MoveAnnotation] = ""
@@ -66,15 +66,15 @@ func TestReadNode(t *testing.T) {
 			t.Errorf("%s: %+v", name, read)
 		}
 		if n.Annotations["example.com/cni"] != "x" {
-			t.Errorf("%s: what it was read from is changed", name)
+			t.Errorf("%s: ReadNode modified its input", name)
 		}
 		if trimmed := Trim(n); !reflect.DeepEqual(ReadNode(trimmed), read) || trimmed.Status.Images != nil || trimmed.ResourceVersion != "1" {
-			t.Errorf("%s: trimmed it reads as %+v", name, ReadNode(trimmed))
+			t.Errorf("%s: Trim kept or dropped the wrong fields; ReadNode() = %+v", name, ReadNode(trimmed))
 		}
 	}
 }
 
-// ofNodes are facts of a LoadBalancer that has Nodes as its targets: all of them active, as proxies and their annotations say.
+// newNodeInput returns the input for a LoadBalancer whose targets are the named Nodes, all active.
 func ofNodes(names ...string) Facts {
 	var all []Machine
 	for _, name := range names {
@@ -95,11 +95,11 @@ func TestPlansOfNodes(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Facts)
 		want   []string
-		// status is the annotation of the first Node.
+		// status is the expected status annotation of the first Node.
 		status string
 		rests  bool
 	}{
-		"at rest":      {want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
+		"steady state": {want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
 		"another kind": {change: func(f *Facts) { f.Groups[0].Object.Labels[v1alpha1.LabelGeneratedFrom] = "Machine" }, want: []string{"0:1=Serving", "0:2=Serving"}},
 		"disabled": {
 			change: func(f *Facts) { f.Machines[0].Annotations[clusterv1.DisabledAnnotation] = "" }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=disabling,other/api=removing",
@@ -109,11 +109,11 @@ func TestPlansOfNodes(t *testing.T) {
 		"all gone":        {change: func(f *Facts) { f.Machines = nil }, want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
 		"scaled down":     {change: func(f *Facts) { f.Machines[0].Cause = lifecycle.ScaleDown }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=removing,other/api=removing"},
 		"all scaled down": {change: func(f *Facts) { f.Machines[0].Cause, f.Machines[1].Cause = lifecycle.ScaleDown, lifecycle.ScaleDown }, want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
-		"made again": {
+		"recreated": {
 			change: func(f *Facts) { f.Machines[0].UID, f.Machines[0].Annotations = "new", nil }, want: []string{"0:1=Serving", "0:2=Serving"}, status: "ns/api=adding",
 		},
 		"not ready, and checked": {change: func(f *Facts) { f.Machines[0].Ready = "False" }, want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
-		"another's state alone": {
+		"target of another LoadBalancer": {
 			change: func(f *Facts) {
 				f.Machines[0].Annotations, f.Machines[0].Labels = map[string]string{lifecycle.StatusAnnotation: "other/api=active"}, nil
 				f.Groups[0].Object.Spec.Targets = f.Groups[0].Object.Spec.Targets[1:]
@@ -133,7 +133,7 @@ func TestPlansOfNodes(t *testing.T) {
 		}
 		if c.status != "" {
 			if got := p.Members[0].Annotations(f.LoadBalancer)[lifecycle.StatusAnnotation]; got != c.status {
-				t.Errorf("%s: it is noted as %q", name, got)
+				t.Errorf("%s: status annotation = %q, want %q", name, got, c.status)
 			}
 		}
 		for _, m := range p.Members {
@@ -145,14 +145,14 @@ func TestPlansOfNodes(t *testing.T) {
 	f := ofNodes("1", "2")
 	f.Unchecked, f.Machines[0].Ready = true, "False"
 	if got := Make(f).Groups[0][0].Ready; got == nil || *got {
-		t.Error("one that isn't ready doesn't say so where nobody checks it")
+		t.Error("want Ready = false for an unready Node when there are no health checks")
 	}
-	// One that is gone goes once nobody sends to it, or after a while.
+	// The target of a deleted Node is dropped once it is drained or maxWait elapses.
 	f = ofNodes("1", "2")
 	f.Machines, f.Groups[0].Object.Spec.Targets[0].State = f.Machines[1:], v1alpha1.TargetDraining
 	f.Groups[0].Proxies[0].Through = nil
 	if got := placed(Make(f)); len(got) != 2 {
-		t.Errorf("%v, though a proxy has yet to stop", got)
+		t.Errorf("got targets %v, want 2 until the proxy confirms the drain", got)
 	}
 	f.Waited = func(string) time.Duration { return DefaultMaxWait }
 	if got := placed(Make(f)); len(got) != 1 {

@@ -18,60 +18,62 @@ import (
 
 // Group is one of a LoadBalancer's generated TargetGroups.
 type Group struct {
-	// Object; nil: it isn't there.
+	// Object is nil if the TargetGroup does not exist.
 	Object *v1alpha1.TargetGroup
-	// Proxies that may send to its targets, sorted by name.
+	// Proxies are the proxies that may send traffic to the group's targets, sorted by name.
 	Proxies []*ack.Proxy
-	// Since is the version at which one of its targets was first seen as it stands there now.
+	// Since returns the resource version at which a target's current entry was first observed.
 	Since func(*v1alpha1.Target) ack.Version
-	// Sees is what somebody else sees of the target at a place, and proxies aren't asked; nil: proxies are.
+	// Observer, if set, is used instead of Proxies to observe the target at an index.
 	Sees func(at int) lifecycle.Sight
 }
 
-// Facts are what a Plan is made from.
+// Input is the observed state from which NewPlan computes a Plan.
 type Facts struct {
 	LoadBalancer *clusterv1.LoadBalancer
-	// Kind of its targets; "": Machines.
+	// Kind is the kind of the targets. It defaults to Machines.
 	Kind lifecycle.Kind
-	// Shared by all members.
+	// Shared holds the settings and state that apply to all targets.
 	Shared lifecycle.LoadBalancer
-	// Selects says whether a Machine is the LoadBalancer's target.
+	// Selects reports whether the LoadBalancer selects a Machine.
 	Selects func(*Machine) bool
-	// Machines are all of the namespace, or all Nodes.
+	// Machines holds all Machines in the namespace, or all Nodes.
 	Machines []Machine
-	// Groups by their number.
+	// Groups is indexed by the number in each TargetGroup's name.
 	Groups []Group
-	// Cluster whose Machines they are; "": it isn't known.
+	// Cluster is the name of the Machines' Cluster, or "" if it is unknown.
 	Cluster string
-	// Unchecked: nobody checks targets, so that they are to say whether their Machines are ready.
+	// NoHealthChecks is true if the backend does not check targets. Their readiness is then copied
+	// from the Machines.
 	Unchecked bool
-	// Asks: what is wanted of a load balancer that somebody else manages is asked by the Machines' annotations.
+	// ExternallyManaged is true if an external controller manages the load balancer and reads the
+	// desired state from Machine annotations.
 	Asks bool
-	// Waited says for how long a Machine has been to leave, be it there or not.
+	// Waited returns the time since a target's removal began, even if its Machine no longer exists.
 	Waited func(uid string) time.Duration
 }
 
-// Noun of the objects that targets are made from, as messages have it.
+// KindName returns "Machine" or "Node", for use in messages.
 func (f *Facts) Noun() string { return string(cmp.Or(f.Kind, lifecycle.Machines)) }
 
-// Key names the LoadBalancer in annotations.
+// Key returns the identifier of the LoadBalancer in annotations.
 func (f *Facts) Key() string { return f.Kind.Key(f.LoadBalancer.Namespace, f.LoadBalancer.Name) }
 
-// Member is one that is a target, or was one.
+// Target is a current or former target and the decision for it.
 type Member struct {
 	Machine *Machine
-	// Kind of it.
-	Kind lifecycle.Kind
-	// Seen is what was decided on.
+	Kind    lifecycle.Kind
+	// Observed is the state on which the decision is based.
 	Seen lifecycle.Member
 	lifecycle.Decision
-	// Address that it is served at, or would be.
+	// Address is the address at which the target receives, or would receive, traffic.
 	Address string
-	// Forgotten: nothing of the LoadBalancer's is left of it but what is noted on the Machine.
+	// Detached is true if the target is fully removed and only its annotations remain to be cleaned
+	// up.
 	Forgotten bool
 }
 
-// Annotations that its Machine is to have.
+// Annotations returns the desired annotations of the target's Machine.
 func (m *Member) Annotations(l *clusterv1.LoadBalancer) map[string]string {
 	d := m.Decision
 	if m.Forgotten {
@@ -80,7 +82,7 @@ func (m *Member) Annotations(l *clusterv1.LoadBalancer) map[string]string {
 	return m.Kind.Annotate(m.Machine.Annotations, m.Kind.Key(l.Namespace, l.Name), d, HookType(l), m.Seen.Deleting)
 }
 
-// Unsettled says that what proxies say next may move it on.
+// InTransition reports whether the target is waiting for a proxy report to change its state.
 func (m *Member) Unsettled() bool {
 	switch m.State {
 	case lifecycle.Adding, lifecycle.Unhealthy, lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
@@ -89,17 +91,17 @@ func (m *Member) Unsettled() bool {
 	return m.Reason == lifecycle.ReasonPartlySeen || m.Reason == lifecycle.ReasonLastActive
 }
 
-// Plan is what is to be.
+// Plan is the desired state of a LoadBalancer's targets and TargetGroups.
 type Plan struct {
-	// Members sorted by name.
+	// Targets is sorted by name.
 	Members []Member
-	// Groups are the targets of each, by its number.
+	// Groups holds the entries of each TargetGroup, indexed by group number.
 	Groups [][]v1alpha1.Target
-	// Lost: a target is left whose Machine is not there.
+	// HasOrphans is true if Groups contains a target whose Machine no longer exists.
 	Lost bool
 }
 
-// HookType by which a LoadBalancer holds its Machines.
+// HookType returns the type of deletion hook that a LoadBalancer sets on its Machines.
 func HookType(l *clusterv1.LoadBalancer) clusterv1.HookType {
 	if h := l.Spec.MachineHooks; h != nil && h.Type != "" {
 		return h.Type
@@ -107,11 +109,11 @@ func HookType(l *clusterv1.LoadBalancer) clusterv1.HookType {
 	return clusterv1.HookPreDrain
 }
 
-// DefaultMaxWait is how long a hook holds a Machine, where the LoadBalancer doesn't say.
+// DefaultMaxWait is the default for spec.machineHooks.maxWait.
 const DefaultMaxWait = 10 * time.Minute
 
-// Held says how a LoadBalancer holds the objects of a kind that are its targets: Nodes not at all. MaxWait bounds how long one that
-// is gone is waited for, too.
+// HookPolicy returns a LoadBalancer's effective deletion hook settings. Nodes have no hooks, but
+// MaxWait still limits how long the target of a deleted Node drains.
 func Held(kind lifecycle.Kind, l *clusterv1.LoadBalancer) lifecycle.LoadBalancer {
 	if kind == lifecycle.Nodes {
 		return lifecycle.LoadBalancer{MaxWait: DefaultMaxWait, Release: true}
@@ -126,7 +128,6 @@ func Held(kind lifecycle.Kind, l *clusterv1.LoadBalancer) lifecycle.LoadBalancer
 	return out
 }
 
-// own are the LoadBalancer's addresses.
 func own(l *clusterv1.LoadBalancer) []string {
 	out := slices.Clone(l.Spec.Addresses)
 	for _, a := range l.Status.Addresses {
@@ -141,14 +142,15 @@ func own(l *clusterv1.LoadBalancer) []string {
 	return out
 }
 
-// place is where a target stands.
+// position locates a target within the TargetGroups.
 type place struct {
 	group *Group
 	at    int
 }
 
-// ready is what a target is to say of its Machine's readiness: false while its Cluster says so, and nothing once it is ready. Where
-// that isn't known, as while the Cluster can't be reached, it stays as it was; a Machine that is new is waited for.
+// ready returns the target's Ready field: false if the Machine is not ready, and nil if it is. If
+// readiness is unknown, for example while the Cluster is unreachable, an existing target keeps its
+// value and a new one is not ready.
 func (m *Machine) ready(p place) *bool {
 	no := false
 	switch {
@@ -160,7 +162,7 @@ func (m *Machine) ready(p place) *bool {
 	return nil
 }
 
-// Make makes a Plan.
+// NewPlan computes the desired TargetGroup entries and the state of each target.
 func Make(f Facts) Plan {
 	l := f.LoadBalancer
 	have := make([][]v1alpha1.Target, len(f.Groups))
@@ -210,7 +212,8 @@ func Make(f Facts) Plan {
 		if x := &out.Members[i]; x.Machine.Still() != "" {
 			x.Asked = lifecycle.WantedIn(x.Machine.Annotations, l.Name)
 		} else if f.Asks {
-			// What drains is asked for until it stands in no TargetGroup: an answer must not go before that is written.
+			// Keep the Draining annotation until the TargetGroup entry is gone. Removing it earlier would
+			// also remove the external controller's drain confirmation.
 			if x.Asked = x.Want; x.Want == lifecycle.Absent && x.Seen.Placed == v1alpha1.TargetDraining {
 				x.Asked = x.Seen.Placed
 			}
@@ -228,7 +231,7 @@ func Make(f Facts) Plan {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
 		if x.Want == v1alpha1.TargetServing && x.Machine.Still() == "" {
-			r.Addresses = usable[x.Machine.UID] // one that drains is asked about at the address that it had
+			r.Addresses = usable[x.Machine.UID] // Draining targets keep their old address, which proxy reports refer to.
 		}
 		targets = append(targets, r)
 	}
@@ -238,7 +241,7 @@ func Make(f Facts) Plan {
 	return out
 }
 
-// Seen is what is seen of the target at a place.
+// Observe returns the reported health or drain progress of the target at an index.
 func (g *Group) Seen(at int) lifecycle.Sight {
 	if g.Sees != nil {
 		return g.Sees(at)
@@ -252,7 +255,8 @@ func (g *Group) Seen(at int) lifecycle.Sight {
 	}, g.Proxies)
 }
 
-// decide has the members judged. A Machine that nobody may write stays as it is; it counts for the others as what it is.
+// decide sets the decision of each target. A paused Machine is left unchanged, but its state still
+// affects the decisions for other targets.
 func (p *Plan) decide(shared lifecycle.LoadBalancer) {
 	in := make([]lifecycle.Member, len(p.Members))
 	for i := range p.Members {
@@ -268,7 +272,7 @@ func (p *Plan) decide(shared lifecycle.LoadBalancer) {
 	}
 }
 
-// Changes says whether a TargetGroup or a Machine is to be written.
+// HasChanges reports whether the plan requires a write to any TargetGroup or Machine.
 func (p *Plan) Changes(f Facts) bool {
 	if f.Shared.Frozen != "" {
 		return false
@@ -286,19 +290,19 @@ func (p *Plan) Changes(f Facts) bool {
 	})
 }
 
-// SameTargets says that a TargetGroup need not be written.
+// SameTargets reports whether a and b are equal in the fields that a Plan sets.
 func SameTargets(a, b []v1alpha1.Target) bool {
 	return slices.EqualFunc(a, b, func(x, y v1alpha1.Target) bool {
 		return x.Name == y.Name && x.UID == y.UID && x.Zone == y.Zone && x.State == y.State && (x.Ready == nil) == (y.Ready == nil) && (x.Ready == nil || *x.Ready == *y.Ready) && slices.Equal(x.Addresses, y.Addresses)
 	})
 }
 
-// GroupName is that of a LoadBalancer's generated TargetGroup of a number.
+// GroupName returns the name of a LoadBalancer's generated TargetGroup with the given number.
 func GroupName(loadBalancer string, number int) string {
 	return fmt.Sprintf("%s-members-%d", loadBalancer, number)
 }
 
-// GroupOf reads such a name; false: it is none.
+// ParseGroupName is the inverse of GroupName. It returns false for any other name.
 func GroupOf(name string) (loadBalancer string, number int, ok bool) {
 	i := strings.LastIndex(name, "-members-")
 	if i <= 0 {
@@ -311,9 +315,10 @@ func GroupOf(name string) (loadBalancer string, number int, ok bool) {
 	return name[:i], number, true
 }
 
-// Cluster is whose Machines a LoadBalancer is for: the one that it names; else that whose Machines its targets are, as noted;
-// else that of all that the selector selects. problem says what is wrong with that; foreign names Machines that are selected
-// and are another Cluster's.
+// ResolveCluster returns the name of a LoadBalancer's Cluster. It uses the LoadBalancer's spec,
+// then the name recorded on the TargetGroups, then the Cluster of the selected Machines. foreign
+// lists selected Machines that belong to other Clusters. problem is set if the Cluster is
+// ambiguous.
 func Cluster(l *clusterv1.LoadBalancer, selector labels.Selector, all []Machine, noted string) (cluster string, foreign []string, problem string) {
 	cluster = cmp.Or(lifecycle.ClusterName(l), noted)
 	of := map[string]bool{}
@@ -333,7 +338,7 @@ func Cluster(l *clusterv1.LoadBalancer, selector labels.Selector, all []Machine,
 	case len(names) == 1:
 		cluster = names[0]
 	default:
-		problem = fmt.Sprintf("the selector selects Machines of the Clusters %s: set spec.clusterName", strings.Join(names, ", "))
+		problem = fmt.Sprintf("spec.selector matches Machines of several Clusters (%s): set spec.clusterName", strings.Join(names, ", "))
 	}
 	return cluster, foreign, problem
 }

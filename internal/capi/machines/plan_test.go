@@ -19,7 +19,7 @@ func lb() *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api"}, Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod"}}
 }
 
-// of is a Machine that is hooked and active.
+// activeMachine returns an active Machine that has the deletion hook.
 func of(name string, change ...func(*Machine)) Machine {
 	m := Machine{
 		Name: name, UID: "uid-" + name, Labels: map[string]string{lifecycle.ClusterNameLabel: "prod"},
@@ -34,15 +34,14 @@ func of(name string, change ...func(*Machine)) Machine {
 
 func deleting(m *Machine) { m.Deleting = true }
 
-// reborn is one that was made again: it has another UID, and nothing of ours.
+// recreated gives a Machine a new UID and clears its annotations.
 func reborn(m *Machine) { m.UID, m.Annotations = "new-"+m.Name, nil }
 
-// drained has the second of two targets drain, whose Machine is gone.
+// drained deletes the second of two Machines and marks its target as draining.
 func drained(f *Facts) {
 	f.Machines, f.Groups[0].Object.Spec.Targets[1].State = f.Machines[:1], v1alpha1.TargetDraining
 }
 
-// says has the proxy speak of it.
 func says(f *Facts, state v1alpha1.ReportedState) {
 	f.Groups[0].Proxies[0].Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "uid-2", Address: "10.0.0.2", State: state}}}}
 }
@@ -78,32 +77,32 @@ func TestPlans(t *testing.T) {
 		want     []string
 		changes  bool
 	}{
-		"at rest":        {machines: []Machine{of("1"), of("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"one is deleted": {machines: []Machine{of("1", deleting), of("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
-		"one is gone":    {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines = f.Machines[:1] }, want: []string{"0:1=Serving", "0:2=Draining"}, changes: true},
-		"one is gone that drained, as proxies say": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); says(f, v1alpha1.ReportedGone) }, want: []string{"0:1=Serving"}, changes: true},
-		"one is gone that drains":                  {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); says(f, v1alpha1.ReportedDraining) }, want: []string{"0:1=Serving", "0:2=Draining"}},
-		"one is gone that drains, for too long": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
+		"steady state":       {machines: []Machine{of("1"), of("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"one is deleted":     {machines: []Machine{of("1", deleting), of("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
+		"one is gone":        {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines = f.Machines[:1] }, want: []string{"0:1=Serving", "0:2=Draining"}, changes: true},
+		"orphan is drained":  {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); says(f, v1alpha1.ReportedGone) }, want: []string{"0:1=Serving"}, changes: true},
+		"orphan is draining": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); says(f, v1alpha1.ReportedDraining) }, want: []string{"0:1=Serving", "0:2=Draining"}},
+		"orphan drain times out": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
 			drained(f)
 			f.Waited = func(string) time.Duration { return DefaultMaxWait }
 		}, want: []string{"0:1=Serving"}, changes: true},
-		"one is gone that drains, with its Cluster": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); f.Shared.ClusterLeaving = true }, want: []string{"0:1=Serving"}, changes: true},
-		"one is gone, and no other is healthy":      {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"one is gone, and the other leaves":         {machines: []Machine{of("1", deleting), of("2")}, change: func(f *Facts) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Draining", "0:2=Draining"}, changes: true},
-		"all are back, with other UIDs": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
+		"orphan is draining, Cluster is deleted": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); f.Shared.ClusterLeaving = true }, want: []string{"0:1=Serving"}, changes: true},
+		"orphan without a healthy replacement":   {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"orphan, other Machine is being deleted": {machines: []Machine{of("1", deleting), of("2")}, change: func(f *Facts) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Draining", "0:2=Draining"}, changes: true},
+		"Machines restored with new UIDs": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
 			f.Machines = []Machine{of("1", reborn), of("2", reborn)}
 		}, want: []string{"0:1=Serving", "0:2=Serving"}, changes: true},
-		"one of them is hooked, and takes its place": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
+		"restored Machine with a hook replaces its orphan": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
 			f.Machines = []Machine{of("1", func(m *Machine) { m.UID = "new" }), of("2", reborn)}
 		}, want: []string{"0:1=Serving", "0:2=Serving"}, changes: true},
-		"its Cluster is to be noted": {machines: []Machine{of("1")}, change: func(f *Facts) { f.Cluster = "prod" }, want: []string{"0:1=Serving"}, changes: true},
-		"one is gone, and paused":    {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines, f.Shared.Frozen = f.Machines[:1], "paused" }, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"deleted, and it moves": {machines: []Machine{of("1", deleting, func(m *Machine) { m.Annotations = map[string]string{clusterv1.MoveAnnotation: ""} }), of("2")},
+		"Cluster label is missing": {machines: []Machine{of("1")}, change: func(f *Facts) { f.Cluster = "prod" }, want: []string{"0:1=Serving"}, changes: true},
+		"orphan while paused":      {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines, f.Shared.Frozen = f.Machines[:1], "paused" }, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"deleted during a move": {machines: []Machine{of("1", deleting, func(m *Machine) { m.Annotations = map[string]string{clusterv1.MoveAnnotation: ""} }), of("2")},
 			want: []string{"0:1=Serving", "0:2=Serving"}},
-		"deleted, and it is paused": {machines: []Machine{of("1", deleting, func(m *Machine) { m.Annotations[clusterv1.PausedAnnotation] = "" }), of("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"its own hook is gone":      {machines: []Machine{of("1", func(m *Machine) { delete(m.Annotations, lifecycle.HookKey(clusterv1.HookPreDrain, "api")) })}, want: []string{"0:1=Serving"}, changes: true},
-		"not of the Cluster":        {machines: []Machine{of("1", func(m *Machine) { m.Labels[lifecycle.ClusterNameLabel] = "other" }), of("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
-		"a new one is hooked first": {machines: []Machine{of("1")}, change: func(f *Facts) {
+		"deleted while paused":       {machines: []Machine{of("1", deleting, func(m *Machine) { m.Annotations[clusterv1.PausedAnnotation] = "" }), of("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"hook is missing":            {machines: []Machine{of("1", func(m *Machine) { delete(m.Annotations, lifecycle.HookKey(clusterv1.HookPreDrain, "api")) })}, want: []string{"0:1=Serving"}, changes: true},
+		"Machine of another Cluster": {machines: []Machine{of("1", func(m *Machine) { m.Labels[lifecycle.ClusterNameLabel] = "other" }), of("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
+		"new Machine gets the hook first": {machines: []Machine{of("1")}, change: func(f *Facts) {
 			f.Machines = append(f.Machines, of("2", func(m *Machine) { m.Annotations = nil }))
 		}, want: []string{"0:1=Serving"}, changes: true},
 		"no addresses for a moment": {machines: []Machine{of("1")}, change: func(f *Facts) { f.Machines[0].Addresses = nil }, want: []string{"0:1=Serving"}},
@@ -120,7 +119,8 @@ func TestPlans(t *testing.T) {
 	}
 }
 
-// A Machine that drains is asked about at the address that it had, and its load balancer's own address is nobody's.
+// A draining target keeps its old address, and the load balancer's address is never used for a
+// target.
 func TestAddressesOfAPlan(t *testing.T) {
 	f := facts(of("1"), of("2", deleting))
 	f.Machines[0].Addresses = []lifecycle.Address{{Type: "InternalIP", Value: "192.0.2.1"}, {Type: "InternalIP", Value: "10.0.1.1/24"}}
@@ -132,7 +132,7 @@ func TestAddressesOfAPlan(t *testing.T) {
 	}
 }
 
-// A hundred targets are one group's; one that stays keeps its place.
+// A group holds at most 100 targets, and targets do not move when another group has room.
 func TestManyMachines(t *testing.T) {
 	f := facts()
 	for i := range 101 {
@@ -155,7 +155,7 @@ func TestManyMachines(t *testing.T) {
 	}
 }
 
-// What isn't selected any more keeps its hook until it is drained, then is forgotten.
+// Once a deselected Machine is removed, its annotations are cleared and it drops out of the plan.
 func TestAMachineIsForgotten(t *testing.T) {
 	f := facts(of("1"))
 	f.Selects = func(*Machine) bool { return false }
@@ -198,13 +198,13 @@ func TestWhoseMachines(t *testing.T) {
 		foreign []string
 		problem bool
 	}{
-		"named":                {func(*clusterv1.LoadBalancer) {}, []Machine{in("a", "prod")}, "prod", nil, false},
-		"named, and others":    {func(*clusterv1.LoadBalancer) {}, []Machine{in("b", "test"), in("a", "prod")}, "prod", []string{"b"}, false},
-		"that of all selected": {none, []Machine{in("a", "test")}, "test", nil, false},
-		"of two":               {none, []Machine{in("a", "test"), in("b", "prod")}, "", nil, true},
-		"of none":              {none, nil, "", nil, false},
-		"of one that is noted": {noted, []Machine{in("a", "test"), in("b", "prod")}, "prod", []string{"a"}, false},
-		"of none but noted":    {noted, nil, "prod", nil, false},
+		"named":                  {func(*clusterv1.LoadBalancer) {}, []Machine{in("a", "prod")}, "prod", nil, false},
+		"named, foreign Machine": {func(*clusterv1.LoadBalancer) {}, []Machine{in("b", "test"), in("a", "prod")}, "prod", []string{"b"}, false},
+		"inferred from Machines": {none, []Machine{in("a", "test")}, "test", nil, false},
+		"ambiguous":              {none, []Machine{in("a", "test"), in("b", "prod")}, "", nil, true},
+		"no Machines":            {none, nil, "", nil, false},
+		"recorded":               {noted, []Machine{in("a", "test"), in("b", "prod")}, "prod", []string{"a"}, false},
+		"recorded, no Machines":  {noted, nil, "prod", nil, false},
 	} {
 		l := lb()
 		c.change(l)
@@ -249,7 +249,8 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// Whoever manages a load balancer is asked for what drains until it stands in no TargetGroup, though that isn't written yet.
+// The desired and observed state annotations remain until the target's removal from the TargetGroup
+// has been written.
 func TestWhatDrainsIsAskedForWhileItIsListed(t *testing.T) {
 	f := facts(of("1"))
 	f.Asks, f.Selects = true, func(*Machine) bool { return false }
@@ -264,6 +265,6 @@ func TestWhatDrainsIsAskedForWhileItIsListed(t *testing.T) {
 	}
 	f.Groups[0].Object.Spec.Targets = nil
 	if got := Make(f).Members[0].Annotations(f.LoadBalancer); len(got) != 0 {
-		t.Errorf("it has %v", got)
+		t.Errorf("got annotations %v, want none", got)
 	}
 }

@@ -2,7 +2,7 @@ package machines
 
 import "testing"
 
-// Where nobody checks targets, they say whether their Machines are ready, as far as that is known; elsewhere they say nothing of it.
+// Targets reflect Machine readiness only if the backend performs no health checks.
 func TestReadyTargets(t *testing.T) {
 	no := false
 	for name, c := range map[string]struct {
@@ -16,7 +16,7 @@ func TestReadyTargets(t *testing.T) {
 		"unknown, was not":    {says: "Unknown", was: &no, want: &no},
 		"unknown, and is new": {says: "Unknown", fresh: true, want: &no},
 		"new":                 {fresh: true},
-		"nobody says":         {was: &no},
+		"no condition":        {was: &no},
 		"checked by proxies":  {says: "False", was: &no, checked: true},
 	} {
 		f := facts(of("1", func(m *Machine) { m.Ready = c.says }))
@@ -30,7 +30,7 @@ func TestReadyTargets(t *testing.T) {
 			t.Errorf("%s: %v", name, got)
 		}
 		if changes := c.fresh || (c.was == nil) != (c.want == nil); p.Changes(f) != changes {
-			t.Errorf("%s: whether it is to be written: %t", name, !changes)
+			t.Errorf("%s: HasChanges() = %t, want %t", name, !changes, changes)
 		}
 	}
 }

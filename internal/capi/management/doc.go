@@ -1,15 +1,16 @@
-// Package management is what an agent thinks about LoadBalancers over Machines, in a management cluster whose hub is elsewhere. The
-// controller of members runs there, and writes TargetGroups there, too; the agent mirrors both:
+// Package management computes how the agent mirrors LoadBalancers with Machine targets from a
+// Cluster API management cluster to a remote hub. The targetsync controller generates TargetGroups
+// in the management cluster, and the agent mirrors those too.
 //
-//	management cluster                        hub, the Tenant's namespace
-//	LoadBalancer ────────── Want ───────────▶ LoadBalancer <name>-<hash>, which selects
-//	TargetGroup <lb>-members-<n> ─ Follow ──▶ TargetGroup <name>-<hash>-machines-<n>
-//	LoadBalancer.status ◀── Status ────────── LoadBalancer.status: addresses, ports, conditions
-//	controller of members ◀─ Sight ────────── TargetGroup.status: who is active, who is drained
+//	management cluster                          Tenant namespace in the hub
+//	LoadBalancer ────────── NewDesired ───────▶ LoadBalancer <name>-<hash>
+//	TargetGroup ─────────── DesiredTargets ───▶ TargetGroup <name>-<hash>-machines-<n>
+//	LoadBalancer.status ◀── Status ──────────── LoadBalancer.status
+//	targetsync ◀─────────── Observe ─────────── TargetGroup.status
 //
-// What the hub's manager says of a target, in a status that no tenant may write, is the proof that lets a hook go. It counts for
-// the generation that it speaks of, and for a target that stands in the hub as it does here. A hub that is another one than the
-// LoadBalancer was served in proves nothing before its proxies serve it.
+// A Machine's deletion hook is released based on the TargetGroup status in the hub, which tenants
+// cannot write. That status is trusted only if it is current and the hub's entry matches the local
+// one. A replacement hub is not trusted until its proxies serve the LoadBalancer.
 //
-// It calls nothing, and what it is given isn't changed.
+// The functions perform no I/O and do not modify their arguments.
 package management

@@ -24,21 +24,22 @@ func api() *clusterv1.LoadBalancer {
 	return l
 }
 
-// Names go both ways, and none is a Service's or one of the hub's own controller of members.
+// Hub names map back to their origin and cannot be mistaken for names generated for Services or by
+// the targetsync controller.
 func TestNamesInTheHub(t *testing.T) {
 	of := types.NamespacedName{Namespace: "clusters", Name: "api"}
 	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: Name(of), Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(of)}}}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: GroupName(Name(of), 3), Annotations: lb.Annotations}}
 	for _, o := range []metav1.Object{lb, g} {
 		if got, ok := Origin(o); !ok || got != of {
-			t.Errorf("%s is of %v, %v", o.GetName(), got, ok)
+			t.Errorf("Origin(%s) = %v, %v, want clusters/api, true", o.GetName(), got, ok)
 		}
 		if _, ok := service.Origin(o); ok || o.GetName() == service.Name(of) {
-			t.Errorf("%s is taken for a Service's", o.GetName())
+			t.Errorf("%s is mistaken for an object generated from a Service", o.GetName())
 		}
 		o.SetName(o.GetName() + "x")
 		if _, ok := Origin(o); ok {
-			t.Errorf("%s has not the name that it would have", o.GetName())
+			t.Errorf("Origin(%s) succeeded although the name does not match the annotation", o.GetName())
 		}
 	}
 	local := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api-members-2", Labels: map[string]string{v1alpha1.LabelFor: "api", v1alpha1.LabelGeneratedFrom: FromMachine}}}
@@ -46,15 +47,15 @@ func TestNamesInTheHub(t *testing.T) {
 		t.Errorf("%v, %d, %v", got, n, ok)
 	}
 	if _, _, ok := Local(g); ok {
-		t.Error("the hub's is taken for one that was made here")
+		t.Error("ParseLocalGroup accepted a hub TargetGroup")
 	}
 }
 
-// The hub gets a LoadBalancer that it takes whole, though its namespace is a Tenant's, and that sends to the Machines' TargetGroups.
+// The hub's copy passes validation in a Tenant namespace and selects the mirrored TargetGroups.
 func TestTheHubTakesWhatItGets(t *testing.T) {
 	l := api()
 	if !Mirrored(l) {
-		t.Fatal("its targets are Machines")
+		t.Fatal("ShouldMirror() = false for Machine targets, want true")
 	}
 	w := Want(l, nil)
 	in := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "mgmt", Name: Name(Key(l)), Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
@@ -68,30 +69,29 @@ func TestTheHubTakesWhatItGets(t *testing.T) {
 	}
 	s, err := translate.Selector(in)
 	if err != nil || !s.Matches(labels.Set(Labels(in.Name))) {
-		t.Errorf("it selects %v: %v", s, err)
+		t.Errorf("selector %v does not match the TargetGroup labels (error: %v)", s, err)
 	}
 	if !w.Same(in) || w.Same(nil) {
-		t.Error("it is as it is wanted")
+		t.Error("want Matches() to be true for the desired object and false for nil")
 	}
 	in.Spec.FailOpen = new(bool)
 	if w.Same(in) {
-		t.Error("it differs")
+		t.Error("Matches() = true after a spec change, want false")
 	}
 }
 
-// The hub, which doesn't know what the targets are, asks a control plane's Machines whether they are ready, unless somebody wants another check.
 func TestTheHubAsksAPIServers(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*clusterv1.LoadBalancerSpec)
 		want   clusterv1.HealthCheckType
 	}{
-		"a control plane":      {func(*clusterv1.LoadBalancerSpec) {}, clusterv1.HealthCheckHTTPS},
-		"at a port of its own": {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 443, TargetPort: 6443}} }, clusterv1.HealthCheckHTTPS},
-		"with another server":  {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 6443}, {Port: 9345}} }, ""},
-		"by UDP": {func(s *clusterv1.LoadBalancerSpec) {
+		"a control plane": {func(*clusterv1.LoadBalancerSpec) {}, clusterv1.HealthCheckHTTPS},
+		"custom port":     {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 443, TargetPort: 6443}} }, clusterv1.HealthCheckHTTPS},
+		"additional port": {func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{{Port: 6443}, {Port: 9345}} }, ""},
+		"UDP port": {func(s *clusterv1.LoadBalancerSpec) {
 			s.Ports = []clusterv1.Port{{Port: 53, Protocol: clusterv1.ProtocolUDP}}
 		}, ""},
-		"its own": {func(s *clusterv1.LoadBalancerSpec) {
+		"explicit health check": {func(s *clusterv1.LoadBalancerSpec) {
 			s.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 		}, clusterv1.HealthCheckTCP},
 		"a workload": {func(s *clusterv1.LoadBalancerSpec) {
@@ -105,12 +105,13 @@ func TestTheHubAsksAPIServers(t *testing.T) {
 			got = h.Type
 		}
 		if got != c.want {
-			t.Errorf("%s: %q, not %q", name, got, c.want)
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// A hub that lost a LoadBalancer is asked for the addresses that it had; one that has it is asked for no others.
+// If the hub loses a LoadBalancer, the agent requests the previous addresses. Otherwise, it adds no
+// request.
 func TestAddressesStay(t *testing.T) {
 	l := api()
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}, {Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
@@ -124,8 +125,8 @@ func TestAddressesStay(t *testing.T) {
 		l, have *clusterv1.LoadBalancer
 		want    []string
 	}{
-		"new": {api(), nil, nil}, "lost": {l, nil, []string{"192.0.2.7"}}, "there": {l, have, nil}, "wished": {l, wished, []string{"192.0.2.7"}},
-		"refused": {l, refused, nil}, "named": {named, refused, []string{"192.0.2.9"}},
+		"new": {api(), nil, nil}, "lost": {l, nil, []string{"192.0.2.7"}}, "there": {l, have, nil}, "requested": {l, wished, []string{"192.0.2.7"}},
+		"rejected": {l, refused, nil}, "named": {named, refused, []string{"192.0.2.9"}},
 	} {
 		if got := Want(c.l, c.have).Spec.Addresses; !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
@@ -133,7 +134,7 @@ func TestAddressesStay(t *testing.T) {
 	}
 }
 
-// What the hub says of another generation is no word on this one.
+// Stale conditions from the hub must not be attributed to the current local generation.
 func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
 	l := api()
 	l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionTargetsFollowed, Status: metav1.ConditionTrue, Reason: "AsExpected", ObservedGeneration: 4}}
@@ -159,12 +160,12 @@ func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	l.Status, l.Generation = s, 5
-	s = Status(l, have, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "it is away"})
-	if c := meta.FindStatusCondition(s.Conditions, "Mirrored"); generation(s, "Programmed") != 4 || c.Status != metav1.ConditionFalse || c.Message != "It is away." || len(s.Addresses) != 1 {
+	s = Status(l, have, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
+	if c := meta.FindStatusCondition(s.Conditions, "Mirrored"); generation(s, "Programmed") != 4 || c.Status != metav1.ConditionFalse || c.Message != "The hub is unreachable." || len(s.Addresses) != 1 {
 		t.Errorf("%+v", s)
 	}
-	s = Status(l, nil, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "it is away"})
+	s = Status(l, nil, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
 	if len(s.Addresses) != 1 {
-		t.Errorf("a hub that can't be asked takes away %+v", s)
+		t.Errorf("got status %+v, want the address kept while the hub is unreachable", s)
 	}
 }

@@ -14,30 +14,34 @@ import (
 
 const originKind = "LoadBalancer/"
 
-// FromMachine is the value of v1alpha1.LabelGeneratedFrom.
+// FromMachine is the value of v1alpha1.LabelGeneratedFrom on TargetGroups of Machines.
 const FromMachine = "Machine"
 
-// Name is that of a LoadBalancer in the hub. It is the same after a backup is restored, and no Service's.
+// Name returns the name of a LoadBalancer's copy in the hub. It is stable across restores and does
+// not collide with names generated for Services.
 func Name(of types.NamespacedName) string {
 	return service.Name(types.NamespacedName{Namespace: originKind + of.Namespace, Name: of.Name})
 }
 
-// GroupName is that of a TargetGroup in the hub, by the LoadBalancer's name there. It isn't one that the hub's own controller of
-// members makes.
+// GroupName returns the name of a TargetGroup's copy in the hub. It does not collide with names
+// that the hub's targetsync controller generates.
 func GroupName(inHub string, number int) string { return fmt.Sprintf("%s-machines-%d", inHub, number) }
 
-// NumberOf reads such a name; false: it is none of that LoadBalancer's.
+// GroupNumber returns the number in a name built by GroupName, or false if the name does not belong
+// to hubName.
 func NumberOf(inHub, group string) (int, bool) {
 	rest, ok := strings.CutPrefix(group, inHub+"-machines-")
 	n, err := strconv.Atoi(rest)
 	return n, ok && err == nil && n >= 0 && GroupName(inHub, n) == group
 }
 
-// OriginOf is what an object in the hub says of the LoadBalancer that it was made from.
+// OriginOf returns the value of the origin annotation for hub objects mirrored from a local
+// LoadBalancer.
 func OriginOf(of types.NamespacedName) string { return originKind + of.Namespace + "/" + of.Name }
 
-// Origin is the LoadBalancer that a LoadBalancer or TargetGroup of the hub was made from; false: from none, or it hasn't the name
-// that goes with that.
+// Origin returns the local LoadBalancer that a hub LoadBalancer or TargetGroup was mirrored from.
+// It returns false if the origin annotation names no LoadBalancer or does not match the object's
+// name.
 func Origin(o metav1.Object) (types.NamespacedName, bool) {
 	rest, ok := strings.CutPrefix(o.GetAnnotations()[v1alpha1.AnnotationOrigin], originKind)
 	namespace, name, slash := strings.Cut(rest, "/")
@@ -49,7 +53,8 @@ func Origin(o metav1.Object) (types.NamespacedName, bool) {
 	return of, isGroup || o.GetName() == Name(of)
 }
 
-// Local is the number of a TargetGroup that was made here for a LoadBalancer's Machines; false: it is none.
+// ParseLocalGroup returns the LoadBalancer and group number of a local TargetGroup that was
+// generated from Machines. It returns false for other TargetGroups.
 func Local(g *v1alpha1.TargetGroup) (of types.NamespacedName, number int, ok bool) {
 	name, number, ok := machines.GroupOf(g.Name)
 	if !ok || g.Labels[v1alpha1.LabelGeneratedFrom] != FromMachine || g.Labels[v1alpha1.LabelFor] != name {

@@ -11,17 +11,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// told are the conditions that are the hub's.
+// mirroredConditions are the condition types that are copied from the hub.
 var told = []string{
 	clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed, clusterv1.ConditionReady, clusterv1.ConditionDegraded,
 }
 
-// Status is what a LoadBalancer is to say, on top of what others wrote there. have is the hub's, nil if it has none; same says that
-// it is as it stands here: what the hub says of another generation is shown, and not taken for a word on this one. where names it.
+// Status returns the status of l merged with that of hubCopy, which may be nil. inSync is true if
+// hubCopy matches the current spec of l. Stale conditions are copied too, but get an older
+// observedGeneration. hubLocation describes hubCopy in the Mirrored condition.
 func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	s.TargetKind = "Machine." + clusterv1.GroupVersion.Group
-	if selector, err := lifecycle.Selector(l); err == nil { // else the controller of members says so
+	if selector, err := lifecycle.Selector(l); err == nil { // The targetsync controller reports invalid selectors.
 		s.TargetSelector = diag.Truncate(selector.String(), 4000)
 	}
 	if have != nil && have.DeletionTimestamp == nil {
@@ -33,7 +34,7 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *d
 			}
 			next := metav1.Condition{Type: kind, Status: c.Status, Reason: c.Reason, Message: c.Message}
 			if p := translate.Unpublished(l); kind == clusterv1.ConditionReady && c.Status == metav1.ConditionTrue && p != nil {
-				next.Status, next.Reason, next.Message = metav1.ConditionFalse, p.Reason, p.Message // which the hub doesn't know
+				next.Status, next.Reason, next.Message = metav1.ConditionFalse, p.Reason, p.Message // The hub cannot see the Cluster's endpoint.
 			}
 			switch old := meta.FindStatusCondition(l.Status.Conditions, kind); {
 			case same && c.ObservedGeneration == have.Generation:
@@ -45,9 +46,9 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *d
 		}
 	}
 	if problem == nil && !same {
-		return s // what was written is on its way
+		return s // The write to the hub has not been observed yet.
 	}
-	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "It is " + where + ".", ObservedGeneration: l.Generation}
+	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "Mirrored to " + where + ".", ObservedGeneration: l.Generation}
 	if problem != nil {
 		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message)
 	}
@@ -55,34 +56,37 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *d
 	return s
 }
 
-// StandsStill are the conditions of a LoadBalancer while nothing of it is mirrored, for that reason.
+// PausedConditions returns the conditions of l with Mirrored set to false because the agent is
+// paused.
 func StandsStill(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
 	s := *l.Status.DeepCopy()
 	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonStandsStill, diag.Sentence(why))
 	return s.Conditions
 }
 
-// Unsure is why it isn't sure that what the status of a LoadBalancer here says of its address is so now; "": it is. have is what the
-// hub, of that UID, has just said that it has. What it says is for good: it is what a Cluster's users are told.
+// UnverifiedReason returns why the addresses in the status of l may be stale, or "" if the hub
+// confirms them. hubCopy must be freshly read from the hub with the given UID, because an endpoint
+// cannot be withdrawn once it is published to a Cluster.
 func Unsure(l, have *clusterv1.LoadBalancer, hubUID string) string {
 	want := Want(l, have)
 	switch {
 	case have == nil, !want.Same(have):
-		return "the hub hasn't got it as it stands here"
+		return "the current LoadBalancer spec has not been synced to the hub"
 	case hubUID != "" && l.Annotations[clusterv1.HubAnnotation] != hubUID:
-		return "the hub is another one than served it before, and doesn't serve it yet"
+		return "the hub was replaced, and the new hub does not serve the LoadBalancer yet"
 	case !Served(have), !equality.Semantic.DeepEqual(l.Status.Addresses, have.Status.Addresses):
-		return "the hub doesn't serve it as its status says"
+		return "the hub does not serve the LoadBalancer at the addresses in its status"
 	}
 	return ""
 }
 
-// Known says that the hub's manager has looked at a LoadBalancer, and so knows who may send to its targets.
+// IsReconciled reports whether the hub's manager has reconciled a LoadBalancer, and therefore knows
+// which proxies may send traffic to its targets.
 func Known(have *clusterv1.LoadBalancer) bool {
 	return have != nil && meta.FindStatusCondition(have.Status.Conditions, clusterv1.ConditionAccepted) != nil
 }
 
-// Served says that the hub's proxies serve a LoadBalancer as it stands there.
+// IsProgrammed reports whether the hub's proxies serve the current generation of a LoadBalancer.
 func Served(have *clusterv1.LoadBalancer) bool {
 	if have == nil || have.DeletionTimestamp != nil {
 		return false

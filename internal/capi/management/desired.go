@@ -10,24 +10,25 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Key names a LoadBalancer.
+// Key returns the namespace and name of a LoadBalancer.
 func Key(l *clusterv1.LoadBalancer) types.NamespacedName {
 	return types.NamespacedName{Namespace: l.Namespace, Name: l.Name}
 }
 
-// Mirrored says that a LoadBalancer's targets are Machines, so that it is the hub's to serve, and the agent's to mirror.
+// ShouldMirror reports whether the agent mirrors a LoadBalancer to the hub, which it does if the
+// targets are Machines.
 func Mirrored(l *clusterv1.LoadBalancer) bool {
 	return translate.OfMachines(l)
 }
 
-// Wanted is what the hub is to have of a LoadBalancer.
+// Desired is the desired state of a LoadBalancer's copy in the hub.
 type Wanted struct {
 	Annotations map[string]string
 	Spec        clusterv1.LoadBalancerSpec
 }
 
-// Want says that; have is what it has, nil if it has none. What is the Cluster's, and the Machines', stays here: the hub sees ports,
-// addresses and TargetGroups.
+// NewDesired returns the desired hub copy of l. hubCopy is the existing copy, or nil. The result
+// selects TargetGroups and omits the fields that refer to the Cluster and its Machines.
 func Want(l, have *clusterv1.LoadBalancer) Wanted {
 	of := Key(l)
 	s := l.Spec.DeepCopy()
@@ -45,9 +46,9 @@ func Want(l, have *clusterv1.LoadBalancer) Wanted {
 	}
 }
 
-// healthCheck is the LoadBalancer's own. Where it has none, the hub would look for connections alone, for it doesn't know that the targets are
-// API servers: those are asked whether they are ready. A control plane with further ports has other servers too, which may take nothing but
-// connections.
+// healthCheck returns the health check for the hub's copy. A control plane defaults to /readyz
+// here, because the hub does not know that the targets are API servers and would use a TCP check.
+// The default does not apply with several ports, because the other servers may not support it.
 func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 	ports := translate.Ports(&clusterv1.LoadBalancer{Spec: *s})
 	if s.HealthCheck != nil || s.Role != clusterv1.RoleControlPlane || len(ports) != 1 || ports[0].Protocol == clusterv1.ProtocolUDP {
@@ -56,8 +57,10 @@ func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 	return translate.Readyz()
 }
 
-// wish is which addresses are asked for: those that a person names; else those that it is asked for already, unless the hub can't
-// give them; and where the hub has none of it, those that it had, so that a hub that is made anew gives it the same.
+// requestedAddresses returns the addresses to request from the hub. spec.addresses takes
+// precedence. Otherwise, an existing request is kept unless the hub rejected it. If the hub has no
+// copy, the addresses in the local status are requested, so that a rebuilt hub allocates the same
+// ones.
 func wish(l, have *clusterv1.LoadBalancer) []string {
 	var out []string
 	switch {
@@ -75,12 +78,13 @@ func wish(l, have *clusterv1.LoadBalancer) []string {
 	return out
 }
 
-// Same says that the hub has what is wanted. have is nil where it has none.
+// Matches reports whether hubCopy exists and has the desired state.
 func (w *Wanted) Same(have *clusterv1.LoadBalancer) bool {
 	return syncer.Matches(have, syncer.LoadBalancer("", w.Annotations, w.Spec))
 }
 
-// Labels of a TargetGroup in the hub: what the LoadBalancer selects it by, and that it is of Machines.
+// Labels returns the labels for a TargetGroup in the hub, including the one that its LoadBalancer
+// selects.
 func Labels(inHub string) map[string]string {
 	return map[string]string{v1alpha1.LabelTargets: inHub, v1alpha1.LabelGeneratedFrom: FromMachine}
 }

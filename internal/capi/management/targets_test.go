@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// group has targets, name/uid or name/uid! where it drains; in the hub those of drained have stopped.
+// group builds a TargetGroup from space-separated name/uid pairs. A trailing "!" marks a target as
+// draining. The status reports the UIDs in drained as drained.
 func group(uid string, generation int64, targets string, drained ...string) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{UID: "local", Generation: generation, Annotations: map[string]string{}}}
 	if uid != "" {
@@ -65,32 +66,32 @@ func TestTheHubFollowsWhatIsHere(t *testing.T) {
 		want string
 		held bool
 	}{
-		{"the first", Pair{Local: group("", 1, "a/1 b/2!")}, "a/1 b/2!", false},
-		{"as it is", Pair{Local: group("", 4, "a/1 b/2!"), Hub: hub(3, "a/1 b/2")}, "a/1 b/2!", false},
-		{"gone while the hub was away", Pair{Local: group("", 4, "a/1"), Hub: hub(3, "a/1 b/2")}, "a/1 b/2!", false},
-		{"it drains until proxies have stopped", Pair{Local: group("", 4, "a/1"), Hub: hub(3, "a/1 b/2!")}, "a/1 b/2!", false},
-		{"they have", Pair{Local: group("", 4, "a/1"), Hub: hub(3, "a/1 b/2!", "2")}, "a/1", false},
-		{"they have said so of another generation", Pair{Local: group("", 4, "a/1"), Hub: unseen}, "a/1 b/2!", false},
-		{"one of its name", Pair{Local: group("", 4, "a/1 b/9"), Hub: hub(3, "a/1 b/2")}, "a/1 b/9", false},
-		{"this cluster is an older one", Pair{Local: group("", 4, "a/1"), Hub: older}, "a/1 b/2", true},
-		{"this cluster is another one", Pair{Local: group("", 4, "a/1"), Hub: other}, "a/1 b/2", true},
-		{"the day is over", Pair{Local: group("", 4, "a/1"), Hub: over}, "a/1 b/2!", false},
-		{"nothing is here", Pair{Hub: hub(3, "a/1 b/2!", "2")}, "a/1", true},
-		{"what is here was deleted", Pair{Hub: hub(3, "a/1 b/2!", "2"), Deleted: true}, "a/1!", false},
-		{"and all have stopped", Pair{Hub: hub(3, "a/1! b/2!", "1", "2"), Deleted: true}, "", false},
+		{"first sync", Pair{Local: group("", 1, "a/1 b/2!")}, "a/1 b/2!", false},
+		{"target starts draining", Pair{Local: group("", 4, "a/1 b/2!"), Hub: hub(3, "a/1 b/2")}, "a/1 b/2!", false},
+		{"removed while the hub was unreachable", Pair{Local: group("", 4, "a/1"), Hub: hub(3, "a/1 b/2")}, "a/1 b/2!", false},
+		{"drain in progress", Pair{Local: group("", 4, "a/1"), Hub: hub(3, "a/1 b/2!")}, "a/1 b/2!", false},
+		{"drain complete", Pair{Local: group("", 4, "a/1"), Hub: hub(3, "a/1 b/2!", "2")}, "a/1", false},
+		{"drain confirmed for an old generation", Pair{Local: group("", 4, "a/1"), Hub: unseen}, "a/1 b/2!", false},
+		{"replaced by a target with the same name", Pair{Local: group("", 4, "a/1 b/9"), Hub: hub(3, "a/1 b/2")}, "a/1 b/9", false},
+		{"local group was rolled back", Pair{Local: group("", 4, "a/1"), Hub: older}, "a/1 b/2", true},
+		{"local group was recreated", Pair{Local: group("", 4, "a/1"), Hub: other}, "a/1 b/2", true},
+		{"retention expired", Pair{Local: group("", 4, "a/1"), Hub: over}, "a/1 b/2!", false},
+		{"local group is missing", Pair{Hub: hub(3, "a/1 b/2!", "2")}, "a/1", true},
+		{"local group was deleted", Pair{Hub: hub(3, "a/1 b/2!", "2"), Deleted: true}, "a/1!", false},
+		{"local group was deleted, drain complete", Pair{Hub: hub(3, "a/1! b/2!", "1", "2"), Deleted: true}, "", false},
 	} {
 		c.Now = now
 		targets, until := Follow(c.Pair)
 		if of(targets) != c.want || !until.IsZero() != c.held {
-			t.Errorf("%s: %s, held until %v; want %s", c.name, of(targets), until, c.want)
+			t.Errorf("%s: got %s, retained until %v; want %s", c.name, of(targets), until, c.want)
 		}
 		if c.Spare(targets) != (c.want == "") {
-			t.Errorf("%s: spare: %v", c.name, c.Spare(targets))
+			t.Errorf("%s: unexpected CanDeleteHub() = %v", c.name, c.Spare(targets))
 		}
 	}
 }
 
-// What the hub says counts for a target that stands there as it does here, and for the generation that it speaks of.
+// The hub's status is used only if it is current and the hub's entry matches the local target.
 func TestWhatTheHubSaysOfAMachine(t *testing.T) {
 	local := group("", 4, "a/1 b/2!")
 	hub := func(change func(*v1alpha1.TargetGroup)) *v1alpha1.TargetGroup {
@@ -112,31 +113,31 @@ func TestWhatTheHubSaysOfAMachine(t *testing.T) {
 		unproven string
 		a, b     string
 	}{
-		{"all is well", hub(nil), "", "healthy", "gone"},
-		{"it hasn't got them", nil, "", "no word", "waits"},
-		{"its manager hasn't looked", hub(func(g *v1alpha1.TargetGroup) { g.Generation++ }), "", "no word", "waits"},
-		{"it has them otherwise", hub(func(g *v1alpha1.TargetGroup) {
+		{"in sync", hub(nil), "", "healthy", "gone"},
+		{"no hub copy", nil, "", "no report", "waits"},
+		{"stale status", hub(func(g *v1alpha1.TargetGroup) { g.Generation++ }), "", "no report", "waits"},
+		{"different states", hub(func(g *v1alpha1.TargetGroup) {
 			g.Spec.Targets[0].State, g.Spec.Targets[1].State = v1alpha1.TargetDraining, v1alpha1.TargetServing
-		}), "", "no word", "waits"},
-		{"at another address", hub(func(g *v1alpha1.TargetGroup) {
+		}), "", "no report", "waits"},
+		{"different addresses", hub(func(g *v1alpha1.TargetGroup) {
 			g.Spec.Targets[0].Addresses, g.Spec.Targets[1].Addresses = []string{"10.0.0.9"}, []string{"10.0.0.8"}
-		}), "", "no word", "waits"},
-		{"a reborn name", hub(func(g *v1alpha1.TargetGroup) { g.Spec.Targets[0].UID, g.Spec.Targets[1].UID = "8", "9" }), "", "no word", "waits"},
-		{"proxies hold one", hub(says("2", "draining", "Waiting for proxies: edge has open connections.")), "", "healthy", "waits"},
-		{"nothing is said of one that drains", hub(func(g *v1alpha1.TargetGroup) { g.Status.Targets = nil }), "", "healthy", "waits"},
-		{"one fails", hub(says("1", "unhealthy", "Found so by 1 of 1 proxies: edge: TCP.")), "", "unhealthy", "waits"},
-		{"one was not checked yet", hub(says("1", "adding", "")), "", "nothing", "waits"},
+		}), "", "no report", "waits"},
+		{"different UIDs", hub(func(g *v1alpha1.TargetGroup) { g.Spec.Targets[0].UID, g.Spec.Targets[1].UID = "8", "9" }), "", "no report", "waits"},
+		{"open connections", hub(says("2", "draining", "Waiting for proxies: edge has open connections.")), "", "healthy", "waits"},
+		{"draining target has no status", hub(func(g *v1alpha1.TargetGroup) { g.Status.Targets = nil }), "", "healthy", "waits"},
+		{"health check failed", hub(says("1", "unhealthy", "Found so by 1 of 1 proxies: edge: TCP.")), "", "unhealthy", "waits"},
+		{"health check pending", hub(says("1", "adding", "")), "", "pending", "waits"},
 		{"another hub", hub(nil), "the hub is another one", "healthy", "waits"},
-		{"as it was mirrored before", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[AnnotationOriginGeneration] = "3" }), "", "no word", "waits"},
-		{"as it was mirrored from another one", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[v1alpha1.AnnotationOriginUID] = "x" }), "", "no word", "waits"},
+		{"copy of an older generation", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[AnnotationOriginGeneration] = "3" }), "", "no report", "waits"},
+		{"copy of another TargetGroup", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[v1alpha1.AnnotationOriginUID] = "x" }), "", "no report", "waits"},
 	} {
 		var got []string
 		for at := range local.Spec.Targets {
 			s := See(local, at, c.hub, 4, c.unproven)
-			word := "no word"
+			word := "no report"
 			switch {
 			case s.By != By:
-				word = "nobody"
+				word = "wrong observer"
 			case s.Gone:
 				word = "gone"
 			case local.Drains(at) && s.Waits != "":
@@ -146,7 +147,7 @@ func TestWhatTheHubSaysOfAMachine(t *testing.T) {
 			case s.Unhealthy == 1 && s.Live == 1 && strings.HasPrefix(s.Why, "found so"):
 				word = "unhealthy"
 			case s.Live == 1:
-				word = "nothing"
+				word = "pending"
 			}
 			got = append(got, word)
 		}

@@ -5,65 +5,67 @@ import (
 	"strings"
 )
 
-// Policy says what an InfraCluster of a kind is told.
+// Policy determines whether the Cluster's endpoint is written to an InfraCluster.
 type Policy string
 
 const (
-	// Leave it alone: it needs no endpoint, or reads the Cluster's itself.
+	// PolicyIgnore is for kinds that need no endpoint or read it from the Cluster.
 	Leave Policy = "Leave"
-	// Tell it the Cluster's endpoint: without one it isn't provisioned.
+	// PolicyPropagate is for kinds that are not provisioned until the endpoint is written to them.
 	Tell Policy = "Tell"
-	// Never: it would take that for its own, and change what others have.
+	// PolicyNeverWrite is for kinds that would treat the endpoint as their own and modify other
+	// objects.
 	Never Policy = "Never"
-	// Competes: it always makes an endpoint of its own.
+	// PolicySelfManaged is for kinds that always create their own endpoint.
 	Competes Policy = "Competes"
 )
 
-// Setting is a field of an InfraCluster's spec that keeps it from making an endpoint of its own.
+// Setting is a spec field that stops an InfraCluster from creating its own endpoint.
 type Setting struct {
-	// Field, as spec.a.b.
+	// Field is a path such as "spec.a.b".
 	Field string
-	// Must is its value, and Default that where it isn't set.
+	// Required is the value that the field must have. Default applies if the field is unset.
 	Must, Default string
 }
 
-// Push is what is known of a kind of InfraCluster.
+// InfraRule describes how an InfraCluster kind handles the control plane endpoint.
 type Push struct {
 	Group, Kind string
 	Policy      Policy
-	// Needs are the settings without which nothing is told.
+	// Settings must all have their required values before the endpoint is written.
 	Needs []Setting
 }
 
-// infrastructure is the group of most providers.
+// infrastructure is the API group of most infrastructure providers.
 const infrastructure = "infrastructure.cluster.x-k8s.io"
 
-// Pushes are the kinds of which something is known: read in their providers' code, of August 2026, and held to their CRDs where
-// those can be had (hack/infraclusters). Others are left alone.
+// InfraRules returns the rules for all known InfraCluster kinds. They reflect the providers' source
+// code as of August 2026. Tests check them against the CRDs that hack/infraclusters can download.
 func Pushes() []Push {
 	return []Push{
 		{Group: infrastructure, Kind: "AWSCluster", Policy: Tell, Needs: []Setting{{"spec.controlPlaneLoadBalancer.loadBalancerType", "disabled", "classic"}}},
 		{Group: infrastructure, Kind: "AzureCluster", Policy: Tell, Needs: []Setting{{"spec.controlPlaneEnabled", "false", "true"}}},
 		{Group: infrastructure, Kind: "HetznerCluster", Policy: Tell, Needs: []Setting{{"spec.controlPlaneLoadBalancer.enabled", "false", "true"}}},
 		{Group: infrastructure, Kind: "Metal3Cluster", Policy: Tell},
-		// Its switches have other names in each of its versions. With an endpoint of its own there is a conflict, which is told.
+		// The fields that disable OpenStack's load balancer differ in each API version, so they are not
+		// checked. If it creates an endpoint, Decide reports the mismatch.
 		{Group: infrastructure, Kind: "OpenStackCluster", Policy: Tell},
 		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: Tell, Needs: []Setting{{"spec.externalManagedControlPlane", "true", "false"}}},
-		// Provisioned without an endpoint.
+		// These kinds are provisioned without an endpoint.
 		{Group: infrastructure, Kind: "NutanixCluster", Policy: Leave},
 		{Group: infrastructure, Kind: "VSphereCluster", Policy: Leave},
-		// They read the Cluster's.
+		// These kinds read the endpoint from the Cluster.
 		{Group: "vmware.infrastructure.cluster.x-k8s.io", Kind: "VSphereCluster", Policy: Leave},
 		{Group: infrastructure, Kind: "TinkerbellCluster", Policy: Leave},
 		{Group: infrastructure, Kind: "MicrovmCluster", Policy: Leave},
-		// It would rewrite the kubeconfig Secret.
+		// These providers would rewrite the kubeconfig Secret.
 		{Group: infrastructure, Kind: "DevCluster", Policy: Never},
 		{Group: infrastructure, Kind: "DockerCluster", Policy: Never},
 		{Group: infrastructure, Kind: "GCPCluster", Policy: Competes},
 	}
 }
 
-// PushFor is what is known of a kind; what isn't known is left alone.
+// InfraRuleFor returns the rule for a kind. Unknown kinds get PolicyIgnore.
 func PushFor(group, kind string) Push {
 	for _, p := range Pushes() {
 		if p.Group == group && p.Kind == kind {
@@ -73,7 +75,7 @@ func PushFor(group, kind string) Push {
 	return Push{Group: group, Kind: kind, Policy: Leave}
 }
 
-// Missing are the settings that a spec lacks, each as field=value.
+// MissingSettings returns the required settings that spec lacks, formatted as field=value.
 func (p Push) Missing(spec map[string]any) []string {
 	var out []string
 	for _, s := range p.Needs {

@@ -9,25 +9,27 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 )
 
-// Sight is what the proxies have said of a member as its TargetGroup places it now, or somebody else who speaks for all that
-// send to it.
+// TargetObservation summarizes the reported health or drain progress of a target in its current
+// TargetGroup state. It comes from the proxies or from a single observer, such as a provider.
 type Sight struct {
-	// By is who that is, as a message names it; empty: proxies. Who speaks alone counts as one that is Live where it has a word.
+	// Observer names the single observer in messages, and is empty for proxies. A single observer
+	// counts as one live proxy once it has reported on the target.
 	By string
-	// Live proxies that serve, and have not the hub changed under them; of these Healthy send to it and find it well, and
-	// Unhealthy find it not so. The others have no word on it yet.
+	// Live is the number of live proxies that are not frozen. Healthy and Unhealthy count their
+	// health check results. The remaining proxies have no result yet.
 	Live, Healthy, Unhealthy int
-	// Why the first of the Unhealthy finds it so.
+	// UnhealthyReason is the message of the first proxy that reports the target as unhealthy.
 	Why string
-	// Gone: each proxy that may send to it, live or not, has said that it has stopped. Only where it drains.
+	// Drained is true if every proxy that could send traffic to a draining target, including
+	// unreachable proxies, has confirmed the drain.
 	Gone bool
-	// Against are those that have not.
+	// PendingProxies are the proxies that have not confirmed the drain.
 	Against []ack.Waiting
-	// Waits is what is waited for, where By speaks and the member isn't Gone.
+	// WaitReason explains why Observer has not confirmed the drain.
 	Waits string
 }
 
-// against says who or what is waited for.
+// waitMessage explains why the target is not drained yet.
 func (s *Sight) against() string {
 	if s.By != "" {
 		return fmt.Sprintf("waiting for %s: %s", s.By, s.Waits)
@@ -35,19 +37,20 @@ func (s *Sight) against() string {
 	return "waiting for proxies: " + ack.Names(s.Against)
 }
 
-// Asked is a member as its TargetGroup has it.
+// TargetQuery identifies the TargetGroup entry to observe.
 type Asked struct {
-	// Removal names it, and the version at which the TargetGroup got its present content.
+	// Removal identifies the target and the resource version that proxies must have applied.
 	ack.Removal
-	// Draining as the TargetGroup says.
+	// Draining is true if the TargetGroup marks the target as draining.
 	Draining bool
-	// Counts says whether a check, as ProxyReports name it, is one of the LoadBalancer's; nil: each is.
+	// IncludesCheck reports whether a health check in a ProxyReport belongs to the LoadBalancer. If
+	// it is nil, all checks are included.
 	Counts func(check string) bool
 }
 
-// Look asks the proxies, sorted by name, that may send to a member: those of the pools of the LoadBalancers that have it,
-// and those that say so. Of those that serve, only a whole word counts: one that has applied the TargetGroup, and whose
-// report is here. One sick proxy is outvoted by any that finds the member well.
+// Observe summarizes the proxies' reports on a target. The caller must pass all proxies that could
+// send traffic to the target, sorted by name. Proxies do not list healthy targets, so a proxy
+// counts toward Healthy only if it has applied the TargetGroup and its report is complete.
 func Look(m Asked, proxies []*ack.Proxy) Sight {
 	var s Sight
 	if m.Draining {
@@ -80,7 +83,7 @@ func (m *Asked) truncated(p *ack.Proxy) bool {
 	return r != nil && r.Truncated
 }
 
-// word is what a proxy reports of the member's checks.
+// reportedHealth returns the target's health according to one proxy's report.
 func (m *Asked) word(p *ack.Proxy) (unhealthy, unchecked bool, why string) {
 	r := p.Reports[m.Namespace]
 	if r == nil {

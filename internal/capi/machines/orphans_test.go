@@ -8,27 +8,26 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// Where all Machines are missing whose targets serve, nothing is concluded from that.
 func TestMissing(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*Facts)
 		missing bool
 	}{
-		"all there":             {func(*Facts) {}, false},
-		"one is there":          {func(f *Facts) { f.Machines = f.Machines[:1] }, false},
-		"one is there, leaving": {func(f *Facts) { f.Machines = f.Machines[:1]; f.Machines[0].Deleting = true }, false},
-		"none":                  {func(f *Facts) { f.Machines = nil }, true},
-		"others came":           {func(f *Facts) { f.Machines = []Machine{of("3")} }, false},
-		"others leave":          {func(f *Facts) { f.Machines = []Machine{of("3", deleting)} }, true},
-		"another Cluster's":     {func(f *Facts) { f.Machines = []Machine{of("3", func(m *Machine) { m.Labels = nil })} }, true},
-		"the Cluster leaves":    {func(f *Facts) { f.Machines, f.Shared.ClusterLeaving = nil, true }, false},
-		"none, and all drain": {func(f *Facts) {
+		"all exist":                {func(*Facts) {}, false},
+		"one exists":               {func(f *Facts) { f.Machines = f.Machines[:1] }, false},
+		"one is being deleted":     {func(f *Facts) { f.Machines = f.Machines[:1]; f.Machines[0].Deleting = true }, false},
+		"none":                     {func(f *Facts) { f.Machines = nil }, true},
+		"replacement exists":       {func(f *Facts) { f.Machines = []Machine{of("3")} }, false},
+		"replacement is deleted":   {func(f *Facts) { f.Machines = []Machine{of("3", deleting)} }, true},
+		"only unselected Machines": {func(f *Facts) { f.Machines = []Machine{of("3", func(m *Machine) { m.Labels = nil })} }, true},
+		"Cluster is being deleted": {func(f *Facts) { f.Machines, f.Shared.ClusterLeaving = nil, true }, false},
+		"all missing and draining": {func(f *Facts) {
 			f.Machines = nil
 			for i := range f.Groups[0].Object.Spec.Targets {
 				f.Groups[0].Object.Spec.Targets[i].State = v1alpha1.TargetDraining
 			}
 		}, false},
-		"none is placed": {func(f *Facts) { f.Machines, f.Groups[0].Object.Spec.Targets = nil, nil }, false},
+		"no targets": {func(f *Facts) { f.Machines, f.Groups[0].Object.Spec.Targets = nil, nil }, false},
 	} {
 		f := facts(of("1"), of("2"))
 		c.change(&f)

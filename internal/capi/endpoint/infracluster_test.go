@@ -13,10 +13,11 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// unseen are the kinds whose providers' modules can't be had: what is known of them was read in their sources.
+// kindsWithoutCRD have no CRD in testdata because their providers' Go modules are unavailable.
 var unseen = []string{"HetznerCluster", "Metal3Cluster", "MicrovmCluster", "NutanixCluster", "OpenStackCluster", "ProxmoxCluster", "TinkerbellCluster"}
 
-// Each field of an InfraCluster that is read or written is in its provider's own CRD, in each version that is served, and is what we take it for.
+// Every InfraCluster field that Fairlead reads or writes must have the expected type in all served
+// versions of the provider's CRD.
 func TestInfraClustersHaveTheFieldsOfTheTable(t *testing.T) {
 	for _, p := range endpoint.Pushes() {
 		if slices.Contains(unseen, p.Kind) {
@@ -25,7 +26,7 @@ func TestInfraClustersHaveTheFieldsOfTheTable(t *testing.T) {
 		t.Run(p.Group+"/"+p.Kind, func(t *testing.T) {
 			crd := infraCluster(t, p.Group, p.Kind)
 			if crd.Spec.Group != p.Group || crd.Spec.Names.Kind != p.Kind || crd.Spec.Scope != apiextensions.NamespaceScoped {
-				t.Errorf("it is of %s %s, %s", crd.Spec.Group, crd.Spec.Names.Kind, crd.Spec.Scope)
+				t.Errorf("CRD has unexpected group, kind or scope: %s %s, %s", crd.Spec.Group, crd.Spec.Names.Kind, crd.Spec.Scope)
 			}
 			served := 0
 			for _, v := range crd.Spec.Versions {
@@ -40,13 +41,13 @@ func TestInfraClustersHaveTheFieldsOfTheTable(t *testing.T) {
 				}
 			}
 			if served == 0 {
-				t.Error("no version of it is served")
+				t.Error("CRD has no served version")
 			}
 		})
 	}
 }
 
-// infraCluster is what hack/infraclusters has taken from a provider's CRD.
+// infraCluster loads the excerpt of a provider's CRD that hack/infraclusters generated.
 func infraCluster(t *testing.T, group, kind string) *apiextensions.CustomResourceDefinition {
 	t.Helper()
 	name := fmt.Sprintf("%s_%ss.yaml", group, strings.ToLower(kind))
@@ -80,7 +81,8 @@ func holds(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, field,
 	}
 }
 
-// holdsSetting says that a setting may have the value that it must have, and has the default that we take where nobody has set it.
+// checkSetting verifies that the CRD allows a setting's required value and has the expected
+// default.
 func holdsSetting(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, n endpoint.Setting) {
 	t.Helper()
 	props, ok := at(v, n.Field)
@@ -89,14 +91,14 @@ func holdsSetting(t *testing.T, v apiextensions.CustomResourceDefinitionVersion,
 		t.Errorf("version %s has no %s", v.Name, n.Field)
 	case props.Type == "boolean":
 		if n.Must != "true" && n.Must != "false" || n.Default != "true" && n.Default != "false" {
-			t.Errorf("version %s: %s is true or false, and the table has %s and %s", v.Name, n.Field, n.Must, n.Default)
+			t.Errorf("version %s: %s is a boolean, but the rule has values %s and %s", v.Name, n.Field, n.Must, n.Default)
 		}
 	case props.Type != "string":
-		t.Errorf("version %s: %s is %s", v.Name, n.Field, props.Type)
+		t.Errorf("version %s: %s has type %s, want boolean or string", v.Name, n.Field, props.Type)
 	case !slices.ContainsFunc(props.Enum, func(x apiextensions.JSON) bool { return string(x.Raw) == `"`+n.Must+`"` }):
-		t.Errorf("version %s: %s can't be %s, but one of %s", v.Name, n.Field, n.Must, props.Enum)
+		t.Errorf("version %s: %s does not allow %s, only %s", v.Name, n.Field, n.Must, props.Enum)
 	}
 	if props.Default == nil || strings.Trim(string(props.Default.Raw), `"`) != n.Default {
-		t.Errorf("version %s: the default of %s is %s, and the table has %s", v.Name, n.Field, props.Default, n.Default)
+		t.Errorf("version %s: default of %s = %s, want %s", v.Name, n.Field, props.Default, n.Default)
 	}
 }

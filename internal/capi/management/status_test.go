@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// inHub is what a hub has of a LoadBalancer that its proxies serve.
+// inHub returns a programmed and ready hub copy of l.
 func inHub(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	w := Want(l, nil)
 	have := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9, Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
@@ -20,7 +20,8 @@ func inHub(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	return have
 }
 
-// A Cluster is told an address only while the hub has just said that its proxies serve it: what is told isn't taken back.
+// A published endpoint cannot be withdrawn, so the hub must first confirm that it serves the
+// address.
 func TestAClusterIsToldWhatTheHubServesNow(t *testing.T) {
 	l := api()
 	l.Annotations = map[string]string{clusterv1.HubAnnotation: "hub"}
@@ -30,19 +31,19 @@ func TestAClusterIsToldWhatTheHubServesNow(t *testing.T) {
 		uid  string
 		want string
 	}{
-		"served":               {nil, "hub", ""},
-		"a hub without a name": {nil, "", ""},
-		"another hub":          {nil, "another", "another one"},
-		"it has none":          {func(*clusterv1.LoadBalancer) *clusterv1.LoadBalancer { return nil }, "hub", "hasn't got it"},
-		"it has it otherwise": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
+		"served":          {nil, "hub", ""},
+		"unknown hub UID": {nil, "", ""},
+		"another hub":     {nil, "another", "hub was replaced"},
+		"no hub copy":     {func(*clusterv1.LoadBalancer) *clusterv1.LoadBalancer { return nil }, "hub", "has not been synced"},
+		"different spec": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 			h.Spec.Ports = append(h.Spec.Ports, clusterv1.Port{Port: 80})
 			return h
-		}, "hub", "hasn't got it as it stands here"},
+		}, "hub", "spec has not been synced to the hub"},
 		"on another address": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 			h.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.8"}}
 			return h
-		}, "hub", "doesn't serve it"},
-		"its proxies don't yet": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer { h.Generation++; return h }, "hub", "doesn't serve it"},
+		}, "hub", "does not serve the LoadBalancer at"},
+		"not programmed yet": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer { h.Generation++; return h }, "hub", "does not serve the LoadBalancer at"},
 	} {
 		have := inHub(l)
 		if c.have != nil {
@@ -54,7 +55,8 @@ func TestAClusterIsToldWhatTheHubServesNow(t *testing.T) {
 	}
 }
 
-// One whose Cluster has another endpoint isn't ready, though the hub, which knows of no Cluster, finds it so.
+// An endpoint conflict makes the LoadBalancer not ready, even though the hub, which cannot see the
+// Cluster, reports it as ready.
 func TestALoadBalancerWhoseEndpointIsntPublishedIsntReady(t *testing.T) {
 	l := api()
 	have := inHub(l)
@@ -71,7 +73,7 @@ func TestALoadBalancerWhoseEndpointIsntPublishedIsntReady(t *testing.T) {
 		t.Errorf("%+v", first)
 	}
 	if again := ready(); again != first {
-		t.Errorf("it is written again: %+v", again)
+		t.Errorf("Ready condition changed on the second call: %+v", again)
 	}
 	meta.SetStatusCondition(&l.Status.Conditions, metav1.Condition{Type: clusterv1.ConditionEndpointPublished, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonPublished})
 	if c := ready(); c.Status != metav1.ConditionTrue {

@@ -10,27 +10,28 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 )
 
-// world is a LoadBalancer, its Machines, a manager that may stop between any two of its writes, and proxies that apply and
-// report when they like. What a proxy says goes through package proof, as in life.
+// model simulates a LoadBalancer, its Machines, a manager that can crash between any two writes,
+// and proxies that apply and report changes at arbitrary times. The real ack package evaluates the
+// reports.
 type world struct {
 	l        LoadBalancer
 	machines []*machine
 	proxies  []*proxyStub
 	version  ack.Version
-	// refuses: a TargetGroup can't be written; all else can.
+	// rejectGroupWrites makes TargetGroup writes fail. Other writes succeed.
 	refuses bool
-	// breaches of what must always hold.
+	// violations lists the invariant violations found so far.
 	breaches []string
 }
 
 type machine struct {
 	Member
 	exists bool
-	// kept: the TargetGroup could not be written, and says of it what it did.
+	// groupStale is true if a failed write left the TargetGroup entry out of date.
 	kept bool
-	// untold: a state since then was never written, or was lost.
+	// statusStale is true if a state update was skipped or lost.
 	untold bool
-	// conns and applied are each proxy's own.
+	// conns and applied are indexed by proxy.
 	conns   []int
 	applied []v1alpha1.TargetState
 }
@@ -63,7 +64,8 @@ func (w *world) breach(format string, args ...any) {
 	w.breaches = append(w.breaches, fmt.Sprintf(format, args...))
 }
 
-// sends says that a proxy that counts may send to a machine, or has connections open.
+// mayHaveTraffic reports whether any unfenced proxy routes to the Machine or has open connections
+// to it.
 func (w *world) sends(m *machine) bool {
 	for i, p := range w.proxies {
 		if !p.word.Out && (m.applied[i] == v1alpha1.TargetServing || m.conns[i] > 0) {
@@ -86,7 +88,7 @@ func (w *world) look() {
 	}
 }
 
-// decide asks for decisions as the manager does, and holds them to what must always be true.
+// decide calls Decide and checks the invariants on its result.
 func (w *world) decide() []Decision {
 	w.look()
 	var in []Member
@@ -102,7 +104,7 @@ func (w *world) decide() []Decision {
 			w.breach("%s is %s while a proxy may send to it", m.Name, d.State)
 		}
 		if w.l.Frozen != "" && (d.Want != m.Placed || d.Hook != m.Hook) {
-			w.breach("%s moves while all is frozen", m.Name)
+			w.breach("%s changed while the LoadBalancer is frozen", m.Name)
 		}
 		if d.Want == serving && m.Placed != serving && (m.Deleting || w.l.Hooked && !m.Hook) {
 			w.breach("%s begins to serve, deleting %v, hook %v", m.Name, m.Deleting, m.Hook)
@@ -114,16 +116,17 @@ func (w *world) decide() []Decision {
 		if inferred && d.Want == draining && d.Reason != ReasonHookFirst && w.l.Frozen == "" && !slices.ContainsFunc(w.machines, func(o *machine) bool {
 			return o != m && o.exists && o.serves() && o.Selected && !o.Deleting && !o.Disabled && o.Cause == NoCause
 		}) {
-			w.breach("%s is drained for %s, and no other one is active", m.Name, m.Cause)
+			w.breach("%s is drained for %s although no other target is active", m.Name, m.Cause)
 		}
 	}
 	return out
 }
 
-// step is one round of the manager; it stops after a number of its writes. It returns how many it would have made.
+// step runs one reconciliation that crashes after the given number of writes. It returns the number
+// of writes that a full reconciliation needs.
 func (w *world) step(writes int) int {
 	decisions := w.decide()
-	served := map[*machine]bool{} // as it was decided on
+	served := map[*machine]bool{} // the state before this step's writes
 	for _, m := range w.machines {
 		served[m] = m.Placed == serving
 	}
@@ -136,7 +139,7 @@ func (w *world) step(writes int) int {
 			}
 		}
 	}
-	exists(func(m *machine, d Decision) { // hooks that come
+	exists(func(m *machine, d Decision) { // Add hooks.
 		if d.Hook && !m.Hook && may() {
 			m.Hook = true
 		}
@@ -145,7 +148,7 @@ func (w *world) step(writes int) int {
 	for i, m := range w.machines {
 		changed = changed || m.exists && decisions[i].Want != m.Placed || !m.exists && m.Placed != Absent
 	}
-	if changed && may() && !w.refuses { // the TargetGroup, in one write
+	if changed && may() && !w.refuses { // Update the TargetGroup in a single write.
 		w.version++
 		for i, m := range w.machines {
 			if m.Placed = Absent; m.exists {
@@ -157,15 +160,15 @@ func (w *world) step(writes int) int {
 			m.kept = m.kept || m.Placed != decisions[i].Want
 		}
 	}
-	exists(func(m *machine, d Decision) { // hooks that go
+	exists(func(m *machine, d Decision) { // Remove hooks.
 		if d.Hook || !m.Hook || !may() {
 			return
 		}
 		if m.Hook = false; w.sends(m) && !w.exit(m, served[m]) {
-			w.breach("the hook of %s is lifted while a proxy may send to it, without a way out", m.Name)
+			w.breach("hook of %s was removed too early: the Machine may still have traffic", m.Name)
 		}
 	})
-	exists(func(m *machine, d Decision) { // the status
+	exists(func(m *machine, d Decision) { // Update the status.
 		if m.Was == d.State {
 			m.untold = m.untold && w.l.Frozen != ""
 			return
@@ -175,25 +178,25 @@ func (w *world) step(writes int) int {
 			return
 		}
 		if !m.untold && !m.kept && !follows(m.Was, d.State) {
-			w.breach("%s goes from %q to %q", m.Name, m.Was, d.State)
+			w.breach("%s made an invalid transition from %q to %q", m.Name, m.Was, d.State)
 		}
 		m.Was, m.untold, m.kept = d.State, false, d.Want != m.Placed
 	})
 	return made
 }
 
-// exit says that a hook may go whoever sends.
+// mayReleaseEarly reports whether the hook may be removed while the Machine still has traffic.
 func (w *world) exit(m *machine, served bool) bool {
 	return !w.l.Hooked || w.l.Leaving || w.l.ClusterLeaving || m.Dead && m.Deleting && served && m.Sight.Healthy == 0 ||
 		!served && m.Waited >= w.l.MaxWait && (m.Deleting && w.l.Release || !m.Selected)
 }
 
-// follows says whether a state may come after another. From everywhere a member may be taken out, and what is out may come
-// back, but then it begins again.
+// validTransition reports whether a state change is allowed. A target can start draining in any
+// state, and normally returns to service through Adding.
 func follows(from, to State) bool {
 	switch to {
 	case Active:
-		return from == Adding || from == Unhealthy || from == Active || from == Removing // the last active one was put off
+		return from == Adding || from == Unhealthy || from == Active || from == Removing // The last active target keeps serving in Removing.
 	case Unhealthy:
 		return from == Active
 	case Waiting:
@@ -202,7 +205,7 @@ func follows(from, to State) bool {
 	return true
 }
 
-// apply has a proxy take over what the TargetGroup says.
+// apply makes proxy i apply the current TargetGroup.
 func (w *world) apply(i int) {
 	p := w.proxies[i]
 	if p.word.Out || p.silent {
@@ -216,7 +219,7 @@ func (w *world) apply(i int) {
 	}
 }
 
-// report has a proxy say what it has applied, and what is not plain.
+// report makes proxy i report its applied version and its unhealthy and draining targets.
 func (w *world) report(i int) {
 	p := w.proxies[i]
 	if p.word.Out || p.silent {
@@ -244,7 +247,7 @@ func (w *world) report(i int) {
 	p.word = &next
 }
 
-// end has a proxy's connections to machines that drain, or are dropped, end.
+// closeConnections closes the connections of proxy i to draining and unlisted Machines.
 func (w *world) end(i int) {
 	for _, m := range w.machines {
 		if m.applied[i] != serving {
@@ -259,7 +262,7 @@ func (w *world) fence(i int) {
 	w.proxies[i].word = &next
 }
 
-// clusterAPI lets machines go that are being deleted and held by no hook.
+// clusterAPI completes the deletion of Machines that have no hook.
 func (w *world) clusterAPI() {
 	for _, m := range w.machines {
 		if m.exists && m.Deleting && !m.Hook {

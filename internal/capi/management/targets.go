@@ -11,19 +11,20 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// AnnotationOriginGeneration on a TargetGroup of the hub is the generation of the one that it was mirrored from.
+// AnnotationOriginGeneration records on a hub TargetGroup the generation of the local TargetGroup
+// that it was copied from.
 const AnnotationOriginGeneration = "fairlead.dev/origin-generation"
 
-// Pair is a TargetGroup here, and what mirrors it in the hub.
+// Pair is a local TargetGroup and its copy in the hub.
 type Pair struct {
-	// Local and Hub; nil: there is none.
+	// Local and Hub are nil if the object does not exist.
 	Local, Hub *v1alpha1.TargetGroup
-	// Deleted: a watch saw Local being deleted.
+	// Deleted is true if the agent received a delete event for Local.
 	Deleted bool
 	Now     time.Time
 }
 
-// Says is what the hub's TargetGroup is to say of Local, which is there.
+// HubAnnotations returns the annotations that link the hub's copy to Local, which must not be nil.
 func (p *Pair) Says(origin string) map[string]string {
 	return map[string]string{
 		v1alpha1.AnnotationOrigin: origin, v1alpha1.AnnotationOriginUID: string(p.Local.UID),
@@ -31,13 +32,14 @@ func (p *Pair) Says(origin string) map[string]string {
 	}
 }
 
-// mirrors says that Hub was mirrored from Local, of that generation or a later one.
+// mirrors reports whether Hub was copied from Local at the given generation or later.
 func (p *Pair) mirrors(generation int64) bool {
 	g, err := strconv.ParseInt(p.Hub.Annotations[AnnotationOriginGeneration], 10, 64)
 	return err == nil && p.Hub.Annotations[v1alpha1.AnnotationOriginUID] == string(p.Local.UID) && g >= generation
 }
 
-// follows says that Local is what Hub was mirrored from, and not older: what it lacks was taken out of it.
+// localIsCurrent reports whether Local is the object that Hub was copied from and is at least as
+// new. If so, targets that are missing from Local were removed deliberately.
 func (p *Pair) follows() bool {
 	if p.Hub == nil {
 		return true
@@ -49,11 +51,13 @@ func (p *Pair) follows() bool {
 	return err == nil && p.Hub.Annotations[v1alpha1.AnnotationOriginUID] == string(p.Local.UID) && p.Local.Generation >= g
 }
 
-// Follow returns the targets that the hub is to have, and until when some of them are held; zero: none is.
+// DesiredTargets returns the targets for the hub's TargetGroup, and the time until which some of
+// them are retained, or zero if none is.
 //
-// What is here counts. A target that the hub has and that isn't here any more drains there until its proxies have stopped, as where
-// the hub was away while it left. Where what is here is another TargetGroup than was mirrored, or an older one, as in a cluster that
-// was restored, nobody is known to have taken it out: then one that serves is held for a day. One of its name takes its place.
+// The result includes all local targets. A target that exists only in the hub is drained and then
+// dropped. If the local TargetGroup was replaced or rolled back, for example by a restore, the
+// removal may be unintended, so the target first keeps serving for a day. A local target with the
+// same name replaces it immediately.
 func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	uids, names := map[string]bool{}, map[string]bool{}
 	if p.Local != nil {
@@ -95,7 +99,8 @@ func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	return targets, until
 }
 
-// Spare says that the hub needs a TargetGroup no more: here it is gone, and it would hold nothing.
+// CanDeleteHub reports whether the hub's TargetGroup can be deleted because Local is gone and no
+// targets remain.
 func (p *Pair) Spare(targets []v1alpha1.Target) bool {
 	return p.Local == nil && p.Hub != nil && p.Hub.DeletionTimestamp == nil && len(targets) == 0
 }

@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// Targets calls each with all that the TargetGroups name, and where.
+// ForEachTarget calls each with the group and index of every TargetGroup entry.
 func (f *Facts) Targets(each func(g *Group, at int)) {
 	for i := range f.Groups {
 		if o := f.Groups[i].Object; o != nil {
@@ -19,7 +19,8 @@ func (f *Facts) Targets(each func(g *Group, at int)) {
 	}
 }
 
-// Noted is the Cluster whose Machines the targets are, as their TargetGroups have it; "": none has. placed counts the targets.
+// RecordedCluster returns the Cluster name from the labels of the non-empty TargetGroups, if any,
+// and the total number of targets.
 func (f *Facts) Noted() (cluster string, placed int) {
 	f.Targets(func(g *Group, _ int) {
 		placed++
@@ -30,7 +31,7 @@ func (f *Facts) Noted() (cluster string, placed int) {
 	return cluster, placed
 }
 
-// Serving are the UIDs of the targets that take new connections.
+// ServingUIDs returns the UIDs of the targets that are not draining.
 func (f *Facts) Serving() map[string]bool {
 	out := map[string]bool{}
 	f.Targets(func(g *Group, at int) {
@@ -49,11 +50,12 @@ func (f *Facts) listed() map[string]bool {
 	return out
 }
 
-// stays says that a Machine is the LoadBalancer's, and isn't being deleted.
+// stays reports whether a Machine is selected and is not being deleted.
 func (f *Facts) stays(m *Machine) bool { return !m.Deleting && f.Selects(m) }
 
-// Missing says why all targets are left as they are, though none of their Machines is there: it is more likely that they are yet to
-// come back than that all went at once, and a hook would have had Machines drain first. "": some is there, or nothing serves.
+// AllMissingMessage returns a message if there are serving targets but all Machines have
+// disappeared, and "" otherwise. The caller should then leave the targets unchanged. A normal
+// deletion would have drained them first, so the Machines are probably about to be restored.
 func Missing(f Facts) string {
 	there := f.listed()
 	var missing []string
@@ -69,13 +71,15 @@ func Missing(f Facts) string {
 		return ""
 	}
 	l := f.LoadBalancer
-	return fmt.Sprintf("targets serve, and none of their %ss is there, as of %s: bring them back; or, if they are gone for good, make others, or delete TargetGroup %s", f.Noun(), missing[0], GroupName(l.Name, 0))
+	return fmt.Sprintf("keeping the current targets because all of their %ss are missing (for example, %s): restore or replace them, or delete TargetGroup %s to remove the targets", f.Noun(), missing[0], GroupName(l.Name, 0))
 }
 
-// lost are the targets that stay though their Machine is not there, as where it was let go by force, or is yet to come back
-// from a backup with another UID. One that serves does so while no other target is found healthy and one may come, and while a
-// Machine of its name waits for its hook; then it drains. It goes when proxies have stopped, or after maxWait, or with its
-// Cluster, or when a Machine of its name takes its place.
+// orphanedTargets returns the entries to keep although their Machine no longer exists, for example
+// after a forced deletion or during a restore from backup.
+//
+// An orphan keeps serving while other Machines exist but none is healthy, or while a new Machine
+// with the same name waits for its hook. It then drains. It is dropped when the drain completes,
+// maxWait elapses, the Cluster is deleted, or a Machine with the same name replaces it.
 func (p *Plan) lost(f Facts) []lifecycle.Resolved {
 	there := f.listed()
 	serves, comes := false, false
@@ -107,7 +111,8 @@ func (p *Plan) lost(f Facts) []lifecycle.Resolved {
 	return out
 }
 
-// Kept says that a Machine was the LoadBalancer's target, and not to leave, when its state was last noted.
+// WasTarget reports whether the Machine's last recorded state shows a target that was not being
+// removed.
 func (f *Facts) Kept(m *Machine) bool {
 	switch f.Kind.StateIn(m.Annotations, f.Key()) {
 	case "", lifecycle.Removing, lifecycle.Removed:
