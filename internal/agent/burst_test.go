@@ -14,13 +14,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestABurst: 200 Services at once cost four writes each, and a Node's change
-// among them costs one in all.
+// Creating 200 Services at once takes four writes each. A later Node change takes one write in
+// total.
 func TestABurst(t *testing.T) {
 	const services, creators = 200, 16
 	w := newWorld(t)
 	w.addNode("n1", "10.0.0.1")
-	w.addNode("n2", "10.0.0.2") // The last that serves would be spared.
+	w.addNode("n2", "10.0.0.2") // A second Node is needed because the last serving Node never drains.
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	count := w.count()
 	began := time.Now()
@@ -41,7 +41,7 @@ func TestABurst(t *testing.T) {
 	close(numbers)
 	all.Wait()
 	created := time.Since(began)
-	w.eventually("all to be published", func(ctx context.Context) error {
+	w.eventually("all Services to be published", func(ctx context.Context) error {
 		list := &v1.ServiceList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil {
 			return err
@@ -54,7 +54,7 @@ func TestABurst(t *testing.T) {
 			}
 		}
 		if waiting > 0 {
-			return fmt.Errorf("%d of %d wait", waiting, services)
+			return fmt.Errorf("%d of %d Services are pending", waiting, services)
 		}
 		return nil
 	})
@@ -69,7 +69,7 @@ func TestABurst(t *testing.T) {
 			rest[x.Verb+" "+x.Resource]++
 		}
 		if events < services {
-			return errors.New("some are still to come")
+			return errors.New("some events are missing")
 		}
 		return nil
 	})
@@ -80,7 +80,7 @@ func TestABurst(t *testing.T) {
 	}
 	// On a busy machine, the agent also reports once that a Service is pending.
 	if statuses := rest["patch services/status"]; sum-statuses > 3*services || statuses > 2*services {
-		t.Errorf("%d writes for %d Services", sum, services)
+		t.Errorf("too many writes: got %d for %d Services", sum, services)
 	}
 	w.patchNode("n1", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
 	w.group("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
@@ -88,7 +88,7 @@ func TestABurst(t *testing.T) {
 	w.published("last")
 	for _, x := range count.writes() {
 		if x.Name != "nodes-0" && x.Name != "last" && x.Name != w.lbKey("last").Name && x.Resource != "events" {
-			t.Errorf("a Node's change cost %s %s %s", x.Verb, x.Resource, x.Name)
+			t.Errorf("unexpected write after a Node change: %s %s %s", x.Verb, x.Resource, x.Name)
 		}
 	}
 }

@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// mapper names the resources of all kinds that the agent uses, without asking an API server: the
-// agent starts while one is away, and needs no right to discovery.
+// newRESTMapper returns a static mapper for the kinds that the agent uses, so that the agent can
+// start while an API server is down and needs no access to discovery.
 func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	m := meta.NewDefaultRESTMapper(nil)
 	for resource, kind := range map[string]schema.GroupVersionKind{
@@ -54,7 +54,8 @@ func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	return m, nil
 }
 
-// managementMapper knows beside the agent's kinds those that the management cluster serves, once somebody asks for one.
+// newManagementRESTMapper extends the static mapper with lazy discovery of the management cluster's
+// kinds.
 func managementMapper(cfg *rest.Config, with *http.Client) (meta.RESTMapper, error) {
 	ours, err := mapper(cfg, with)
 	if err != nil {
@@ -62,7 +63,7 @@ func managementMapper(cfg *rest.Config, with *http.Client) (meta.RESTMapper, err
 	}
 	served, err := apiutil.NewDynamicRESTMapper(cfg, with)
 	if err != nil {
-		return nil, fmt.Errorf("making what finds the kinds of the management cluster: %w", err)
+		return nil, fmt.Errorf("creating REST mapper for the management cluster: %w", err)
 	}
 	return meta.FirstHitRESTMapper{MultiRESTMapper: meta.MultiRESTMapper{ours, served}}, nil
 }
@@ -70,13 +71,13 @@ func managementMapper(cfg *rest.Config, with *http.Client) (meta.RESTMapper, err
 func add(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resource string, scope meta.RESTScope) {
 	r := kind.GroupVersion().WithResource(resource)
 	m.AddSpecific(kind, r, r, scope)
-	// Caches of one namespace ask for the list's kind, as discovery has it.
+	// Namespaced caches also look up the list kind.
 	kind.Kind += "List"
 	m.AddSpecific(kind, r, r, scope)
 }
 
-// What the caches return is shared and never changed: a tenant with 10,000 Services would be
-// copied for each look.
+// disableDeepCopy avoids copying thousands of Services on each cache read. Callers must not modify
+// cached objects.
 var shared = true
 
 func tenantCache() cache.Options {
@@ -85,10 +86,10 @@ func tenantCache() cache.Options {
 		DefaultUnsafeDisableDeepCopy: &shared,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
-			// In a management cluster the controller of members reads these, too, and changes its copies.
+			// In a management cluster, the Machine controllers modify the objects that they read.
 			&clusterv1.LoadBalancer{}: {UnsafeDisableDeepCopy: new(bool)},
 			&v1alpha1.TargetGroup{}:   {UnsafeDisableDeepCopy: new(bool)},
-			// And these are those of its Clusters.
+			// The Cluster controllers also modify the objects that they read.
 			&clusterv1.ClusterEndpoint{}:           {UnsafeDisableDeepCopy: new(bool)},
 			&controlplanev1.ExternalControlPlane{}: {UnsafeDisableDeepCopy: new(bool)},
 			&infrav1.UnmanagedCluster{}:            {UnsafeDisableDeepCopy: new(bool)},
@@ -104,7 +105,7 @@ func hubCache(namespace string) cache.Options {
 	}
 }
 
-// defaultsCache holds one Tenant and all classes.
+// defaultsCache returns the options for a cache of one Tenant and all LoadBalancerClasses.
 func defaultsCache(tenant string) cache.Options {
 	return cache.Options{
 		DefaultTransform:             cache.TransformStripManagedFields(),
@@ -115,14 +116,14 @@ func defaultsCache(tenant string) cache.Options {
 	}
 }
 
-// informers is what a cluster's cache does for who waits for it.
+// informers is the subset of cache.Cache that waitForCaches uses.
 type informers interface {
-	// GetInformer returns once the kind is cached as a whole, and fails when ctx ends before.
+	// GetInformer blocks until the kind has synced or ctx is done.
 	GetInformer(ctx context.Context, of client.Object, opts ...cache.InformerGetOption) (cache.Informer, error)
 }
 
-// known returns once all that the controllers read is cached, of both clusters. Whoever doesn't lead caches none of it, and should not
-// ask: it would begin to.
+// waitForCaches blocks until every watched kind has synced in both clusters. It starts informers,
+// so only the leader should call it.
 func known(ctx context.Context, tenant, hub informers, sources []syncer.Source) error {
 	caches := map[syncer.Cluster]informers{syncer.Tenant: tenant, syncer.Hub: hub}
 	for _, s := range sources {
@@ -140,16 +141,17 @@ func known(ctx context.Context, tenant, hub informers, sources []syncer.Source) 
 	return nil
 }
 
-// looked is how many of the hub's objects are looked at, to tell whether it is older than the caches.
+// restoreSampleSize is the number of cached objects that are compared with the hub to detect a
+// restore from backup.
 const looked = 8
 
-// newest returns what finds the objects of the hub's cache that changed last.
+// newestObjects returns a function that lists the most recently changed objects in the hub cache.
 func newest(hub client.Reader, namespace string) func(context.Context) ([]client.Object, error) {
 	return func(ctx context.Context) ([]client.Object, error) {
 		groups, balancers := &v1alpha1.TargetGroupList{}, &clusterv1.LoadBalancerList{}
 		for _, list := range []client.ObjectList{groups, balancers} {
 			if err := hub.List(ctx, list, client.InNamespace(namespace)); err != nil {
-				return nil, fmt.Errorf("listing what is cached: %w", err)
+				return nil, fmt.Errorf("listing cached hub objects: %w", err)
 			}
 		}
 		var all []client.Object

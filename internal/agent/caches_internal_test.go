@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// cached is a cluster's cache that gets its kinds, or never.
+// fakeInformers records the requested kinds and returns a fixed error.
 type cached struct {
 	never error
 	asked []string
@@ -25,9 +25,8 @@ func (c *cached) GetInformer(_ context.Context, of client.Object, _ ...cache.Inf
 	return nil, c.never
 }
 
-// An agent needs both clusters: neither's cache alone is enough.
 func TestBothClustersAreWaitedFor(t *testing.T) {
-	away := errors.New("away")
+	away := errors.New("unreachable")
 	for _, c := range []struct {
 		name              string
 		tenant, hub, want error
@@ -37,7 +36,7 @@ func TestBothClustersAreWaitedFor(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 		if c.want == nil && (!slices.Equal(tenant.asked, []string{"*v1.EndpointSlice", "*v1.Node", "*v1.Service"}) || !slices.Equal(hub.asked, []string{"*v1alpha1.TargetGroup", "*v1beta1.LoadBalancer"})) {
-			t.Errorf("of the tenant's cluster %q, of the hub %q", tenant.asked, hub.asked)
+			t.Errorf("unexpected informers: tenant %q, hub %q", tenant.asked, hub.asked)
 		}
 	}
 }

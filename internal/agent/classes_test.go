@@ -23,7 +23,7 @@ func (w *world) classOf(name, want string) {
 func TestTheHubsDefaultClassIsWrittenByTheAgent(t *testing.T) {
 	w := newWorld(t)
 	w.create("before")
-	w.classOf("before", "") // none is marked
+	w.classOf("before", "") // no default class exists yet
 	w.stop()
 	marked := map[string]string{v1alpha1.AnnotationDefaultClass: "true"}
 	edge := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge", Annotations: marked}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}}
@@ -37,7 +37,7 @@ func TestTheHubsDefaultClassIsWrittenByTheAgent(t *testing.T) {
 	})
 	w.create("hubs-default")
 	w.classOf("hubs-default", "edge")
-	// The Tenant's own default is for what comes; what has a class keeps it.
+	// The Tenant's default class applies only to new Services.
 	w.tenantSays(func(t *v1alpha1.Tenant) { t.Spec.DefaultClass = "gold" })
 	w.eventually("a Service with the Tenant's default", func(ctx context.Context) error {
 		s := w.service("")
@@ -48,11 +48,11 @@ func TestTheHubsDefaultClassIsWrittenByTheAgent(t *testing.T) {
 		w.published(s.Name)
 		l, err := w.loadBalancer(ctx, s.Name)
 		if err == nil && l.Spec.ClassName != "gold" {
-			err = errors.New("the agent has not seen it yet: " + l.Spec.ClassName)
+			err = errors.New("got class " + l.Spec.ClassName)
 		}
 		return err
 	})
 	w.patch("hubs-default", port81)
-	w.loadBalancerThat("hubs-default", "has the other port", hasPort81)
+	w.loadBalancerThat("hubs-default", "has port 81", hasPort81)
 	w.classOf("hubs-default", "edge")
 }

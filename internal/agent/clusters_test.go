@@ -28,16 +28,17 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// soon bounds waits, that for the next renewal of a Lease included; it is never a claim.
+// waitTimeout is a generous limit that covers a Lease renewal. It is not a latency requirement.
 const soon = 2 * time.Minute
 
-// plane is a control plane with a client that may do everything.
+// plane is a control plane with an admin client.
 type plane struct {
 	*testkit.ControlPlane
 	api client.WithWatch
 }
 
-// clusters are a hub and a tenant's cluster, which all tests share: two control planes take seconds to start.
+// clusters holds a hub and a tenant cluster. All tests share them because they take seconds to
+// start.
 type clusters struct{ hub, tenant plane }
 
 var both clusters // set once by TestMain, before any test
@@ -73,8 +74,8 @@ func run(m *testing.M) (code int, err error) {
 	return m.Run(), nil
 }
 
-// world is one test's: a namespace in each cluster, an agent between them under its own
-// identities and rights, and somebody who plays the hub's manager.
+// testEnv is the fixture for one test: a namespace in each cluster, an agent that runs with its
+// real RBAC permissions, and a fake manager.
 type world struct {
 	testing.TB
 	clusters
@@ -83,12 +84,12 @@ type world struct {
 	agentHub, agentTenant   *rest.Config
 	filter                  service.Filter
 	log                     *slog.Logger
-	healthAt                string // address of the agent's, from its next start on
+	healthAt                string // takes effect when the agent next starts
 	stop                    func()
 }
 
-// output is a test's, for as long as the test runs: klog's and controller-runtime's loggers are the process's, and
-// what an agent leaves behind may use them later, when a test's own output panics.
+// output forwards logs to a test until it ends. The global klog and controller-runtime loggers may
+// write later, which would otherwise panic.
 type output struct {
 	mu   sync.Mutex
 	into io.Writer
@@ -136,7 +137,8 @@ func newWorld(t testing.TB) *world {
 	return w
 }
 
-// tenantInHub makes the Tenant, bound to the tenant's cluster, and what the hub's manager gives its agent beside the namespace.
+// createTenant creates a Tenant that is bound to the tenant cluster, and the cluster-scoped RBAC
+// rules that the manager would create for its agent.
 func (w *world) tenantInHub() {
 	w.Helper()
 	system := &v1.Namespace{}
@@ -155,7 +157,7 @@ func (w *world) tenantInHub() {
 	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
 }
 
-// tenantSays changes the Tenant, and its status, as the hub's manager or its operator do.
+// updateTenant applies change to the Tenant, including its status.
 func (w *world) tenantSays(change func(*v1alpha1.Tenant)) {
 	w.Helper()
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}}
@@ -184,7 +186,7 @@ func (w *world) identity(p plane, namespace, name string) *rest.Config {
 	return kubetest.Config(w, path)
 }
 
-// start starts the agent; stopAgent stops it as SIGTERM would.
+// start starts the agent and sets w.stop, which shuts it down gracefully.
 func (w *world) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -197,20 +199,21 @@ func (w *world) start() {
 	w.stop = func() {
 		cancel()
 		if err := <-ended; err != nil {
-			w.Errorf("the agent ended with %v", err)
+			w.Errorf("agent failed: %v", err)
 		}
 		w.stop = func() {}
 	}
 }
 
-// clean lets the agent release what the test left, so that the next test's agent finds nothing.
+// clean deletes the test's Services before it stops the agent, so that the next test starts without
+// any.
 func (w *world) clean() {
 	ctx, cancel := context.WithTimeout(context.Background(), soon)
 	defer cancel()
 	if err := w.tenant.api.DeleteAllOf(ctx, &v1.Service{}, client.InNamespace(w.namespace)); err != nil {
 		w.Error(err)
 	}
-	if err := poll.Until(ctx, 20*time.Millisecond, "all Services to go", func(ctx context.Context) error {
+	if err := poll.Until(ctx, 20*time.Millisecond, "all Services to be deleted", func(ctx context.Context) error {
 		list := &v1.ServiceList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil || len(list.Items) == 0 {
 			return err

@@ -15,14 +15,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/event"
 )
 
-// defaults knows the class of Services that name none, so that the manager need not write it.
-// Until the hub has shown Tenant and classes, or if it doesn't, the class stays empty and the manager
-// fills it in. That is why this cache is no condition of anybody's start.
+// defaults provides the default class and target type for Services. The agent does not wait for
+// this cache at startup. Until it has synced, the agent leaves the class empty and the manager
+// fills it in.
 type defaults struct {
 	hub    cache.Cache
 	tenant string
 	synced atomic.Bool
-	// changed is told of each change of the Tenant.
+	// changed is called when the Tenant's cluster binding or hub epoch changes.
 	changed func()
 	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
 	lastTargetType atomic.Value
@@ -72,7 +72,7 @@ func (d *defaults) TargetType() v1alpha1.TargetType {
 // TargetTypeChanged signals a change of TargetType.
 func (d *defaults) TargetTypeChanged() <-chan event.GenericEvent { return d.targetTypeChanged }
 
-// update tells of what concerns more than classes.
+// update handles an update of the Tenant.
 func (d *defaults) update(old, next any) {
 	d.observe(next)
 	before, ok := old.(*v1alpha1.Tenant)
@@ -82,12 +82,13 @@ func (d *defaults) update(old, next any) {
 	}
 }
 
-// Class is the Tenant's, else the one that is marked in the hub, of several the oldest; empty if it is not known.
+// Class returns the Tenant's default class, or else the oldest class that is marked as default. It
+// returns "" if there is none or the cache has not synced.
 func (d *defaults) Class() string {
 	if !d.synced.Load() {
 		return ""
 	}
-	ctx := context.Background() // reads memory
+	ctx := context.Background() // cache reads do not block
 	t := &v1alpha1.Tenant{}
 	if d.hub.Get(ctx, types.NamespacedName{Name: d.tenant}, t) != nil {
 		t = nil
@@ -99,10 +100,11 @@ func (d *defaults) Class() string {
 	return policy.DefaultClass(t, policy.Items(list.Items))
 }
 
-// Proxied says whether proxies serve a class. It is known once the hub has shown the class.
+// Proxied reports whether Fairlead proxies implement a class. known is false if the class is not in
+// the cache.
 func (d *defaults) Proxied(class string) (yes, known bool) {
 	c := &v1alpha1.LoadBalancerClass{}
-	if !d.synced.Load() || d.hub.Get(context.Background(), types.NamespacedName{Name: class}, c) != nil { // reads memory
+	if !d.synced.Load() || d.hub.Get(context.Background(), types.NamespacedName{Name: class}, c) != nil {
 		return false, false
 	}
 	return c.Spec.Proxy != nil, true

@@ -1,29 +1,22 @@
-// Package agent runs in or beside a tenant cluster and keeps the hub's namespace of that
-// tenant in step with it:
+// Package agent syncs a tenant cluster with that tenant's namespace in the hub:
 //
-//	tenant                                   hub namespace
-//	Service ──service.Want───────────SSA──▶ LoadBalancer
-//	Service ◀─status, event──service.Judge── LoadBalancer.status
-//	Service ──service.Backend────────SSA──▶ TargetGroup of its own, where another load balancer serves it
-//	Node ────node.Target, Place──────SSA──▶ TargetGroup nodes-0, …
-//	kube-system's UID ───────────────SSA──▶ Lease fairlead-agent
+//	tenant cluster              hub namespace
+//	Service ──────────────────▶ LoadBalancer
+//	Service status, events ◀─── LoadBalancer status
+//	Nodes, EndpointSlices ────▶ TargetGroups
+//	UID of kube-system ───────▶ Lease fairlead-agent
 //
-// In Cluster API's management cluster it mirrors LoadBalancers over Machines, too, as package management says (source/machine).
+// In a Cluster API management cluster, it also mirrors LoadBalancers that target Machines.
 //
 // Each package under source provides a syncer.Source, and newSources lists them. This package sets
-// up their caches and controllers, and tracks the identity of the hub. The agent keeps writes few:
+// up their caches and controllers, and tracks the identity of the hub. The agent minimizes writes:
+//   - Publishing a Service takes four writes: finalizer, LoadBalancer, status and event.
+//   - A Node change takes one write, regardless of the number of Services.
+//   - During a burst, LoadBalancers are written before Services are updated.
+//   - A stale cache does not cause a repeated write.
+//   - A problem that affects all Services is reported in one cluster-wide event.
+//   - A Service gets an event only when its condition changes, so a restart repeats none.
 //
-//   - A Service costs four writes until it is published: finalizer and LoadBalancer in parallel,
-//     status, event. A Node's change costs one, whatever the number of Services.
-//   - In a burst, LoadBalancers are written first, and what is written to Services comes behind
-//     them (internal/kube/throttle).
-//   - Nothing is written twice because a cache is a moment behind: syncer.Writer knows what was
-//     written and not yet seen.
-//   - What concerns all Services, such as the Nodes' health, is told by one event, about the whole cluster.
-//   - Where the hub finds that no Node passes its check, the agent asks the Nodes itself whether they have a kube-proxy (source/node).
-//   - An event follows a change of the condition fairlead.dev/Programmed, asynchronously, so that
-//     a restart repeats none.
-//
-// When either API server is away, what is to be written waits, at most five seconds between two
-// tries, and watches go on where they were (internal/kube/apiretry).
+// While an API server is unreachable, the agent retries writes at least every five seconds. Watches
+// resume where they stopped.
 package agent

@@ -26,11 +26,11 @@ const (
 	eventAction  = "LoadBalancing"
 )
 
-// recorder writes events in the background. When it can't keep up or the API server is away
-// for long, events are dropped and counted: the condition says the same.
+// recorder writes events in the background. It drops and counts events if its queue is full or the
+// API server stays unreachable. Service conditions carry the same information.
 //
-// client-go's recorder cannot replace it: that one cannot name events, and merges events that
-// differ only in their note.
+// client-go's recorder is not suitable because it cannot name events, and merges events that differ
+// only in their note.
 type recorder struct {
 	tenant               client.Client
 	instance, clusterUID string
@@ -43,7 +43,7 @@ func newRecorder(tenant client.Client, instance, clusterUID string, log *slog.Lo
 	return &recorder{tenant: tenant, instance: instance, clusterUID: clusterUID, log: log, metrics: m, queue: make(chan *eventsv1.Event, eventQueue)}
 }
 
-// tell queues an event.
+// emit queues an event without blocking.
 func (r *recorder) tell(h syncer.Event) {
 	e := newEvent(r.instance, r.clusterUID, h)
 	select {
@@ -81,7 +81,7 @@ func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
 	return e
 }
 
-// Start writes until ctx ends.
+// Start writes queued events until ctx is done.
 func (r *recorder) Start(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for range eventWriters {
@@ -107,7 +107,7 @@ func (r *recorder) write(ctx context.Context, e *eventsv1.Event) {
 		switch {
 		case err == nil, apierrors.IsAlreadyExists(err):
 			return
-		case apierrors.IsNotFound(err), apierrors.IsForbidden(err), apierrors.IsInvalid(err): // its namespace is gone or going, or we may not
+		case apierrors.IsNotFound(err), apierrors.IsForbidden(err), apierrors.IsInvalid(err): // retrying cannot help, for example if the namespace is terminating
 			r.drop(e, err)
 			return
 		}
@@ -124,5 +124,5 @@ func (r *recorder) write(ctx context.Context, e *eventsv1.Event) {
 
 func (r *recorder) drop(e *eventsv1.Event, err error) {
 	r.metrics.EventsDropped.Inc()
-	r.log.Warn("event not written", "namespace", e.Namespace, "about", e.Regarding.Kind+" "+e.Regarding.Name, "reason", e.Reason, "err", err)
+	r.log.Warn("failed to create event", "namespace", e.Namespace, "object", e.Regarding.Kind+" "+e.Regarding.Name, "reason", e.Reason, "err", err)
 }

@@ -9,7 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 )
 
-// What the agent told of a Service is found by who explains it; who may not read the hub's events is told none.
+// The explain command shows the agent's events for a Service, even without permission to read
+// events in the hub.
 func TestEventsAreExplained(t *testing.T) {
 	w := newWorld(t)
 	w.create("other")

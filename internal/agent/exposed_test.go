@@ -20,10 +20,11 @@ func exposed(s *v1.Service) {
 	s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true"
 }
 
-// announced waits for the annotation that says where a Service is served, and returns the first address.
+// waitForAddressAnnotation waits for the published-addresses annotation and returns its first
+// address.
 func (w *world) announced(name string) string {
 	w.Helper()
-	s := w.serviceThat(name, "says where it is served", func(s *v1.Service) error {
+	s := w.serviceThat(name, "has the published-addresses annotation", func(s *v1.Service) error {
 		if s.Annotations[v1alpha1.AnnotationPublished] == "" || !meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) || !service.Holds(s, service.InAnnotation) {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
@@ -36,13 +37,13 @@ func (w *world) announced(name string) string {
 func TestANodePortThatAsksIsServed(t *testing.T) {
 	w := newWorld(t)
 	w.create("first")
-	w.says("first", clusterv1.ReasonProgrammed) // the agent is warm
+	w.says("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
 	count := w.count()
 	w.create("quiet", func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeNodePort })
 	w.create("web", exposed)
 	address := w.announced("web")
 	if note := w.says("web", clusterv1.ReasonProgrammed); !strings.Contains(note, address) {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
 	s, err := w.get(t.Context(), "web")
 	w.must(err)
@@ -52,22 +53,22 @@ func TestANodePortThatAsksIsServed(t *testing.T) {
 		t.Errorf("status %+v, finalizers %q, LoadBalancer %+v", s.Status, s.Finalizers, l.Spec)
 	}
 	if got := count.writes(); len(got) != 4 {
-		t.Errorf("%d writes:%s", len(got), show(got))
+		t.Errorf("unexpected number of writes (%d):%s", len(got), show(got))
 	}
-	// No longer asked for.
+	// Removing the annotation releases the load balancer.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":null}}}`)
 	w.released("web")
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"fairlead.dev/edge"}}}`)
 	w.announced("web")
-	w.loadBalancerThat("web", "has that class", func(l *clusterv1.LoadBalancer) error {
+	w.loadBalancerThat("web", "has class edge", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "edge" {
 			return errors.New(l.Spec.ClassName)
 		}
 		return nil
 	})
-	// Another class is another LoadBalancer.
+	// Changing the class recreates the LoadBalancer.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"fairlead.dev/gold"}}}`)
-	w.loadBalancerThat("web", "has the other class", func(l *clusterv1.LoadBalancer) error {
+	w.loadBalancerThat("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "gold" {
 			return errors.New(l.Spec.ClassName)
 		}
@@ -76,22 +77,23 @@ func TestANodePortThatAsksIsServed(t *testing.T) {
 	w.announced("web")
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"yes"}}}`)
 	if note := w.says("web", clusterv1.ReasonInvalid); !strings.Contains(note, "expose-nodeport") {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
 	w.manager.set(func(m *manager) { m.keep = true })
 	w.delete("web")
 	w.lbDeleting("web")
 	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, service.OwnFinalizer) {
-		t.Errorf("the Service doesn't wait: %v, %q", err, s.Finalizers)
+		t.Errorf("Service was released before its LoadBalancer was deleted: error %v, finalizers %q", err, s.Finalizers)
 	}
 	w.manager.set(func(m *manager) { m.keep = false })
 	w.gone("web")
 	if s, err := w.get(t.Context(), "quiet"); err != nil || len(s.Finalizers)+len(s.Annotations)+len(s.Status.Conditions) > 0 {
-		t.Errorf("a Service that didn't ask was touched: %v, %+v", err, s)
+		t.Errorf("Service without the annotation was modified: %v, %+v", err, s)
 	}
 }
 
-// From one type to the other its LoadBalancer, and so its address, is the same.
+// A Service keeps its LoadBalancer and address when it changes between LoadBalancer and exposed
+// NodePort.
 func TestAnAddressSurvivesAnotherType(t *testing.T) {
 	w := newWorld(t)
 	w.create("web", func(s *v1.Service) { s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true" })
@@ -100,16 +102,16 @@ func TestAnAddressSurvivesAnotherType(t *testing.T) {
 	w.must(err)
 	w.patch("web", `{"spec":{"type":"NodePort"}}`)
 	if got := w.announced("web"); got != address {
-		t.Errorf("it is served at %s, and was at %s", got, address)
+		t.Errorf("got address %s, want %s", got, address)
 	}
 	w.serviceThat("web", "has one finalizer", func(s *v1.Service) error {
 		if len(s.Finalizers) != 1 || len(s.Status.LoadBalancer.Ingress) > 0 {
-			return errors.New("something is left")
+			return errors.New("cleanup is incomplete")
 		}
 		return nil
 	})
 	w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
-	s := w.serviceThat("web", "is published in its status alone", func(s *v1.Service) error {
+	s := w.serviceThat("web", "is published only in its status", func(s *v1.Service) error {
 		if len(s.Status.LoadBalancer.Ingress) == 0 || s.Annotations[v1alpha1.AnnotationPublished] != "" || !service.Holds(s, service.InStatus) {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
@@ -118,9 +120,9 @@ func TestAnAddressSurvivesAnotherType(t *testing.T) {
 	now, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
 	if s.Status.LoadBalancer.Ingress[0].IP != address || now.UID != l.UID {
-		t.Errorf("it is served at %+v, and was at %s", s.Status.LoadBalancer.Ingress, address)
+		t.Errorf("got ingress %+v, want %s", s.Status.LoadBalancer.Ingress, address)
 	}
-	// A Service that is let go by force goes from the hub too.
+	// Force-deleting the Service also deletes its LoadBalancer.
 	w.patch("web", `{"spec":{"type":"NodePort"}}`)
 	w.announced("web")
 	w.delete("web")
@@ -128,7 +130,7 @@ func TestAnAddressSurvivesAnotherType(t *testing.T) {
 	w.gone("web")
 }
 
-// patchGone patches a Service that may be gone.
+// patchUntilDeleted patches a Service while it has finalizers, and waits for its deletion.
 func (w *world) patchGone(name, merge string) {
 	w.Helper()
 	w.eventually("a patch of "+name, func(ctx context.Context) error {

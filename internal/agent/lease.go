@@ -25,24 +25,24 @@ const (
 	leaseRetry  = 5 * time.Second
 )
 
-// lease tells the hub that this agent is at work, for which cluster and in which epoch; and looks each time whether both
-// clusters still are those of the Bond. When they aren't, it ends the agent's life with the reason: the next one begins
-// with fresh caches.
+// leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks that neither
+// cluster was replaced and that the hub was not restored. If the check fails, it ends the Session,
+// and the agent restarts with fresh caches.
 type lease struct {
 	contact *Contact
 	bond    *Bond
-	// now asks for a look and a renewal at once.
+	// trigger requests an immediate renewal.
 	now     chan struct{}
 	log     *slog.Logger
 	metrics *syncer.Metrics
 
-	// newest are the objects of the hub that changed last, as the caches know them.
+	// newest returns the most recently changed objects in the hub cache.
 	newest func(context.Context) ([]client.Object, error)
 
-	wrote metav1.MicroTime // the last renewal
+	wrote metav1.MicroTime
 }
 
-// Start renews until ctx ends, or the Bond is broken.
+// Start renews the Lease until ctx is done or the Session becomes invalid.
 func (l *lease) Start(ctx context.Context) error {
 	for {
 		wait := leasePeriod
@@ -50,7 +50,7 @@ func (l *lease) Start(ctx context.Context) error {
 		case broken != nil && ctx.Err() == nil:
 			return broken
 		case err != nil:
-			l.log.Warn("lease not renewed", "namespace", l.contact.namespace, "err", err)
+			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.contact.namespace, "err", err)
 			wait = leaseRetry
 		}
 		t := time.NewTimer(wait)
@@ -65,7 +65,7 @@ func (l *lease) Start(ctx context.Context) error {
 	}
 }
 
-// soon asks for a look and a renewal at once.
+// renewNow requests an immediate renewal without blocking.
 func (l *lease) soon() {
 	select {
 	case l.now <- struct{}{}:
@@ -73,13 +73,14 @@ func (l *lease) soon() {
 	}
 }
 
-// renew looks, then writes. broken is why the agent's life ends.
+// renew validates the Session and renews the Lease. sessionErr ends the Session, whereas err can be
+// retried.
 func (l *lease) renew(ctx context.Context) (broken, err error) {
 	s, err := l.contact.look(ctx)
 	if err != nil && s.clusterUID != "" {
 		return nil, err
 	}
-	if err == nil { // A tenant that is away changes nothing: it is waited for.
+	if err == nil { // An unreachable tenant cluster does not block the renewal.
 		if broken := l.bond.broken(s); broken != nil {
 			return broken, nil
 		}
@@ -103,7 +104,7 @@ func (l *lease) renew(ctx context.Context) (broken, err error) {
 	return nil, nil
 }
 
-// older says that the hub's Lease is from before the last write.
+// checkLeaseRollback returns errHubRestored if the Lease in the hub lacks the last renewal.
 func (l *lease) older(is *coordinationv1.Lease) error {
 	if !l.wrote.IsZero() && (is == nil || is.Spec.RenewTime == nil || is.Spec.RenewTime.Before(&l.wrote)) {
 		return errOlderHub
@@ -111,8 +112,9 @@ func (l *lease) older(is *coordinationv1.Lease) error {
 	return nil
 }
 
-// outlived says that the hub has not yet come to what our caches hold: a copy from before was restored. Its versions
-// alone don't tell, for they may have grown past ours. What was deleted just now costs a life for nothing.
+// checkObjectRollback returns errHubRestored if a recently cached object is missing or older in the
+// hub. It compares individual objects because a restored hub's latest resource version may already
+// exceed the cached one. A concurrent deletion causes a harmless restart.
 func (l *lease) outlived(ctx context.Context) (broken, err error) {
 	known, err := l.newest(ctx)
 	if err != nil {
@@ -137,7 +139,7 @@ func (l *lease) outlived(ctx context.Context) (broken, err error) {
 	return nil, nil
 }
 
-// lease reads the agent's Lease in the hub; nil: there is none.
+// getLease returns the agent's Lease in the hub, or nil if it does not exist.
 func (c *Contact) lease(ctx context.Context) (*coordinationv1.Lease, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
@@ -151,16 +153,16 @@ func (c *Contact) lease(ctx context.Context) (*coordinationv1.Lease, error) {
 	return l, nil
 }
 
-// notedEpoch is the epoch that a Lease says; 0: none.
+// leaseEpoch returns the epoch recorded on a Lease, or 0 if there is none.
 func notedEpoch(l *coordinationv1.Lease) int64 {
 	n, err := strconv.ParseInt(l.Annotations[v1alpha1.AnnotationEpoch], 10, 64)
 	if err != nil {
-		return 0 // then everything is looked through again
+		return 0 // forces a full resync
 	}
 	return n
 }
 
-// renewLease writes the agent's Lease, and returns the time that it wrote.
+// renewLease applies the agent's Lease and returns the new renew time.
 func renewLease(ctx context.Context, hub client.Client, namespace, instance, clusterUID string, epoch int64) (metav1.MicroTime, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
@@ -179,7 +181,8 @@ func renewLease(ctx context.Context, hub client.Client, namespace, instance, clu
 	return now, nil
 }
 
-// refusedOnLease says on the Lease, which stays whose it is, that another cluster asks for the Tenant.
+// recordRejectedCluster annotates the Lease to show that a second cluster tried to use the Tenant.
+// It does not change the Lease holder.
 func refusedOnLease(ctx context.Context, hub client.Client, namespace, clusterUID string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
@@ -192,7 +195,8 @@ func refusedOnLease(ctx context.Context, hub client.Client, namespace, clusterUI
 	return nil
 }
 
-// onReturn calls back when an API server answers again that couldn't be reached: it may not be the one that it was.
+// onReconnect returns a config that calls notify when the API server responds after an outage,
+// during which it may have been restored or replaced.
 func onReturn(cfg *rest.Config, back func()) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
 	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &returning{next: rt, back: back} })
@@ -205,7 +209,7 @@ type returning struct {
 	away atomic.Bool
 }
 
-// WrappedRoundTripper lets client-go find the transport below.
+// WrappedRoundTripper gives client-go access to the underlying transport.
 func (r *returning) WrappedRoundTripper() http.RoundTripper { return r.next }
 
 func (r *returning) RoundTrip(q *http.Request) (*http.Response, error) {

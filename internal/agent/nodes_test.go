@@ -37,7 +37,8 @@ func (w *world) patchNode(name, subresource, merge string) {
 	w.must(w.tenant.api.SubResource(subresource).Patch(w.Context(), n, p))
 }
 
-// group waits for a TargetGroup that holds exactly these, written as name/address/state.
+// waitForGroup waits until a TargetGroup has exactly the given targets, written as
+// name/address/state.
 func (w *world) group(name string, want ...string) {
 	w.Helper()
 	w.eventually(fmt.Sprintf("TargetGroup %s with %q", name, want), func(ctx context.Context) error {
@@ -50,7 +51,7 @@ func (w *world) group(name string, want ...string) {
 			got = append(got, x.Name+"/"+x.Addresses[0]+"/"+string(x.State))
 		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
-			return fmt.Errorf("it has %q", got)
+			return fmt.Errorf("got targets %q", got)
 		}
 		if g.Labels[v1alpha1.LabelTargets] != v1alpha1.TargetsNodes || g.Spec.HealthCheck == nil || g.Spec.HealthCheck.Port != 10256 {
 			return fmt.Errorf("labels %v, check %+v", g.Labels, g.Spec.HealthCheck)
@@ -61,19 +62,19 @@ func (w *world) group(name string, want ...string) {
 
 func TestNodesAreTargets(t *testing.T) {
 	w := newWorld(t)
-	w.group("nodes-0") // a cluster without Nodes has a group too
+	w.group("nodes-0") // the group exists even without Nodes
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2")
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":""}}}`)
-	w.group("nodes-0", "n2/10.0.0.2/Serving") // the last one that is not drained by a person
+	w.group("nodes-0", "n2/10.0.0.2/Serving") // the last Node serves despite the autoscaler's taint
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":null},"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
 	w.group("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
 	w.group("nodes-0", "n2/10.0.0.2/Serving")
-	// What somebody else does to the group is mended.
+	// The agent reverts manual changes to the TargetGroup.
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.must(w.hub.api.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"labels":null},"spec":{"targets":[]}}`))))
 	w.group("nodes-0", "n2/10.0.0.2/Serving")
@@ -81,7 +82,6 @@ func TestNodesAreTargets(t *testing.T) {
 	w.group("nodes-0", "n2/10.0.0.2/Serving")
 }
 
-// A Node that drains goes on to, and serves again, by whatever says so now.
 func TestWhyANodeDrainsIsFollowed(t *testing.T) {
 	w := newWorld(t)
 	w.addNode("n1", "10.0.0.1")
@@ -89,13 +89,13 @@ func TestWhyANodeDrainsIsFollowed(t *testing.T) {
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"1700000000"}]}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving") // its hour is over
+	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving") // the taint is more than an hour old
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":null}}}`)
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", fmt.Sprintf(`{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"%d"}]}}`, time.Now().Unix()))
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // it was set anew
+	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // a new timestamp restarts the drain
 }
 
 func TestHeartbeatsCostNothing(t *testing.T) {
@@ -109,6 +109,6 @@ func TestHeartbeatsCostNothing(t *testing.T) {
 	w.addNode("n2", "10.0.0.2")
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	if got := count.writes(); len(got) != 1 {
-		t.Errorf("%d writes:%s", len(got), show(got))
+		t.Errorf("unexpected number of writes (%d):%s", len(got), show(got))
 	}
 }

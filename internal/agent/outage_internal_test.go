@@ -19,8 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// newServing returns what serves a tenant's only Service by a hub that answers writes as apply does. told is what its user is told.
-// Neither side takes a write whose context has ended.
+// newServiceReconciler returns a Service reconciler whose hub writes return the result of apply.
+// patches collects the Service's status patches. Writes fail once their context is done.
 func newServing(t *testing.T, log *slog.Logger, apply func(context.Context) error) (r *retrying, told *strings.Builder) {
 	t.Helper()
 	tenant, hub := fakes(t, 0)
@@ -44,7 +44,7 @@ func newServing(t *testing.T, log *slog.Logger, apply func(context.Context) erro
 	return newRetrying(s, "service", log), told
 }
 
-// serveUntil reconciles the Service as its queue would until done says that it is enough.
+// reconcileUntil reconciles the Service, honoring requeue delays, until done returns true.
 func serveUntil(t *testing.T, r *retrying, done func() bool) {
 	t.Helper()
 	for !done() {
@@ -52,12 +52,12 @@ func serveUntil(t *testing.T, r *retrying, done func() bool) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(max(result.RequeueAfter, time.Millisecond)) // of the bubble's clock
+		time.Sleep(max(result.RequeueAfter, time.Millisecond)) // fake clock
 	}
 }
 
-// A Service that was asked for while the hub is away is written soon after it is back, though its user has been told that it is away,
-// and though a hub that has just come back forbids everything for a moment.
+// After a long outage, the agent retries promptly, even though the restarted hub briefly returns
+// Forbidden.
 func TestAHubThatIsAwayForLongIsTriedOnSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		back, wrote := time.Now().Add(50*time.Second), time.Time{}
@@ -74,15 +74,16 @@ func TestAHubThatIsAwayForLongIsTriedOnSoon(t *testing.T) {
 		})
 		serveUntil(t, r, func() bool { return !wrote.IsZero() })
 		if !strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
-			t.Errorf("nobody was told %s", syncer.ReasonHubUnreachable)
+			t.Errorf("Service status does not report %s", syncer.ReasonHubUnreachable)
 		}
 		if late := wrote.Sub(knowsRoles); late > retryMostOfFew {
-			t.Errorf("written %s after the hub was back", late)
+			t.Errorf("write was delayed by %s after the hub recovered", late)
 		}
 	})
 }
 
-// A hub that takes connections and answers nothing is away, and the user is told: it costs no more of a round than its part.
+// A hub that hangs must leave enough of the reconcile timeout to report HubUnreachable on the
+// Service.
 func TestAHubThatNeverAnswersIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, told := newServing(t, slog.New(slog.DiscardHandler), func(ctx context.Context) error {
@@ -92,12 +93,13 @@ func TestAHubThatNeverAnswersIsAway(t *testing.T) {
 		end := time.Now().Add(syncer.ReportDelay + 3*syncer.ReconcileTimeout)
 		serveUntil(t, r, func() bool { return time.Now().After(end) })
 		if !strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
-			t.Errorf("nobody was told %s, only %q", syncer.ReasonHubUnreachable, told)
+			t.Errorf("Service status does not report %s; got patches %q", syncer.ReasonHubUnreachable, told)
 		}
 	})
 }
 
-// A hub that answers is there: the user reads what it says, it is asked less often then, and the log says it once.
+// A persistent error response from the hub is shown on the Service, retried slowly, and logged
+// once.
 func TestWhatAHubAnswersIsSaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, tries := &strings.Builder{}, 0
@@ -109,22 +111,22 @@ func TestWhatAHubAnswersIsSaid(t *testing.T) {
 		serveUntil(t, r, func() bool { return time.Now().After(end) })
 		for _, word := range []string{syncer.ReasonHubRefuses, "failed calling webhook"} {
 			if !strings.Contains(told.String(), word) {
-				t.Errorf("nobody was told %q, only %q", word, told)
+				t.Errorf("Service status does not contain %q; got patches %q", word, told)
 			}
 		}
 		if strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
-			t.Errorf("the user is told %s", syncer.ReasonHubUnreachable)
+			t.Errorf("Service status unexpectedly reports %s", syncer.ReasonHubUnreachable)
 		}
 		if most := int(10*time.Minute/syncer.ErrorRetry + 2*syncer.ReportDelay/retryMostOfFew); tries > most {
-			t.Errorf("tried %d times in ten minutes, and %d should be enough", tries, most)
+			t.Errorf("got %d attempts in ten minutes, want at most %d", tries, most)
 		}
 		if lines := strings.Count(log.String(), "\n"); lines != 1 {
-			t.Errorf("%d lines in the log:\n%.1000s", lines, log)
+			t.Errorf("got %d log lines, want 1:\n%.1000s", lines, log)
 		}
 	})
 }
 
-// A key is logged when it begins to fail, and when it fails otherwise.
+// A failure is logged when a key starts failing and when the reason changes.
 func TestAFailureIsLoggedOnce(t *testing.T) {
 	log, fails := &strings.Builder{}, error(nil)
 	r := newRetrying(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {

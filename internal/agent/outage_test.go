@@ -43,7 +43,7 @@ func TestChangesMadeWhileTheHubIsAwayArrive(t *testing.T) {
 	w.patch("changes", port81)
 	w.delete("goes")
 	w.patch("turns", `{"spec":{"type":"ClusterIP"}}`)
-	// The tenant's side goes on.
+	// Writes to the tenant cluster continue during the outage.
 	w.serviceThat("comes", "has its finalizer", func(s *v1.Service) error {
 		if !service.Holds(s, service.InStatus) {
 			return errors.New("not yet")
@@ -53,12 +53,12 @@ func TestChangesMadeWhileTheHubIsAwayArrive(t *testing.T) {
 	w.must(w.hub.StartAPIServer(t.Context()))
 	back := time.Now()
 	w.published("comes")
-	w.loadBalancerThat("changes", "has the other port", hasPort81)
+	w.loadBalancerThat("changes", "has port 81", hasPort81)
 	w.gone("goes")
 	w.released("turns")
-	t.Logf("all arrived %s after the hub was back", time.Since(back).Round(time.Millisecond))
+	t.Logf("converged %s after the hub recovered", time.Since(back).Round(time.Millisecond))
 	if l, err := w.loadBalancer(t.Context(), "stays"); err != nil || l.UID != stays.UID || l.Generation != stays.Generation {
-		t.Errorf("what didn't change was touched: %v, generation %d", err, l.Generation)
+		t.Errorf("LoadBalancer of an unchanged Service was modified: %v, generation %d", err, l.Generation)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestARestartFindsEverythingAndRepeatsNothing(t *testing.T) {
 	count := w.count()
 	w.start()
 	w.says("comes", clusterv1.ReasonProgrammed)
-	w.loadBalancerThat("changes", "has the other port", hasPort81)
+	w.loadBalancerThat("changes", "has port 81", hasPort81)
 	w.gone("goes")
 	for _, x := range count.writes() {
 		if x.Name == "stays" || x.Name == w.lbKey("stays").Name || x.Resource == "targetgroups" {
@@ -122,7 +122,7 @@ func TestTheHubMayComeAfterTheAgent(t *testing.T) {
 	w.ready(http.StatusOK)
 }
 
-// ready waits for an answer of the agent's /readyz.
+// waitForReadyz waits until the agent's /readyz returns the given status code.
 func (w *world) ready(want int) {
 	w.Helper()
 	w.eventually(fmt.Sprintf("/readyz to answer %d", want), func(ctx context.Context) error {
@@ -152,17 +152,17 @@ func TestALostLoadBalancerIsMadeAnewWithItsAddress(t *testing.T) {
 	l, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
 	w.must(w.hub.api.Delete(t.Context(), l))
-	next := w.loadBalancerThat("web", "is another one", func(x *clusterv1.LoadBalancer) error {
+	next := w.loadBalancerThat("web", "is recreated", func(x *clusterv1.LoadBalancer) error {
 		if x.UID == l.UID || len(x.Status.Addresses) == 0 {
 			return errors.New("not yet")
 		}
 		return nil
 	})
 	if len(next.Spec.Addresses) != 1 || next.Spec.Addresses[0] != before {
-		t.Errorf("it wants %q, and had %s", next.Spec.Addresses, before)
+		t.Errorf("got requested addresses %q, want %s", next.Spec.Addresses, before)
 	}
 	if s := w.published("web"); s.Status.LoadBalancer.Ingress[0].IP != before {
-		t.Errorf("the Service had %s, and has %+v", before, s.Status.LoadBalancer)
+		t.Errorf("address changed from %s to %+v", before, s.Status.LoadBalancer)
 	}
 }
 

@@ -22,16 +22,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// errCut is what an agent gets that has made its last write.
-var errCut = errors.New("the agent has made its last write for this Service")
+// errWriteBlocked simulates an agent that crashed before a write.
+var errCut = errors.New("write budget for this Service is exhausted")
 
-// writesLeft counts down an agent's writes, Service by Service, to both clusters. What an agent knows and does is by Service, so one
-// agent can end at another write of each.
+// writeBudget limits the agent's writes per Service, across both clusters. The agent's state is per
+// Service, so one run can simulate a crash at a different write for each Service.
 type writesLeft struct {
 	mu   sync.Mutex
-	left map[string][]string // by the Service's name: the names of its objects
+	left map[string][]string // object names by Service name
 	n    map[string]int
-	cut  map[string]bool // a write was held back
+	cut  map[string]bool // whether a write for the Service was blocked
 }
 
 func (c *writesLeft) wrap(cfg *rest.Config) *rest.Config {
@@ -40,7 +40,7 @@ func (c *writesLeft) wrap(cfg *rest.Config) *rest.Config {
 	return cfg
 }
 
-// allow lets an agent make n writes more for a Service. One that isn't named is held back by nothing.
+// allow permits n more writes for a Service. Services without a budget are unlimited.
 func (c *writesLeft) allow(w *world, name string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,7 +48,7 @@ func (c *writesLeft) allow(w *world, name string, n int) {
 	c.n[name] = n
 }
 
-// lift lets all be written again, by an agent that starts.
+// reset removes all limits.
 func (c *writesLeft) lift() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +62,7 @@ func (c *writesLeft) isCut(name string) bool {
 	return c.cut[name]
 }
 
-// take is false for a write that must not be made any more.
+// take charges a write to its Service's budget and reports whether it is allowed.
 func (c *writesLeft) take(path string, body []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -105,13 +105,13 @@ func (c cutting) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.next.RoundTrip(r)
 }
 
-// event is something that happens to a Service that is served, or to one that comes.
+// event is a change in a Service's lifecycle, with a check of the expected final state.
 type event struct {
 	do  func(w *world, name string)
 	end func(ctx context.Context, w *world, name string) error
 }
 
-// elsewhere is where addresses are from that the event "address" gives.
+// newAddressPrefix is the prefix of the addresses that the "address" event allocates.
 const elsewhere = "198.51.200."
 
 var events = map[string]event{
@@ -129,10 +129,10 @@ var events = map[string]event{
 	}, isServedElsewhere},
 }
 
-// TestTheAgentRestartedBetweenAnyTwoWrites has an agent end before each of the first writes for each event of a Service's life. The one after it
-// knows nothing, and everything ends as if there had been one agent all along.
+// For each lifecycle event, this test simulates a crash before each write and checks that a
+// restarted agent reaches the expected state.
 func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
-	const most = 6 // agents for one event, the last of which lives on
+	const most = 6 // crash points per event; one extra Service is never interrupted
 	w := newWorld(t)
 	c := &writesLeft{left: map[string][]string{}, n: map[string]int{}, cut: map[string]bool{}}
 	w.stop()
@@ -148,7 +148,7 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 			}
 		}
 	}
-	// meet has one agent end where each Service says, and another one go on.
+	// interrupt triggers the events with limited write budgets, then restarts the agent.
 	meet := func(which ...string) {
 		for _, which := range which {
 			for n := range most + 1 {
@@ -163,7 +163,7 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 		for _, which := range which {
 			for n := range most + 1 {
 				name := fmt.Sprintf("%s-%d-service", which, n)
-				w.eventually(name+" to be as it should, or its agent to end", func(ctx context.Context) error {
+				w.eventually(name+" to converge or exhaust its write budget", func(ctx context.Context) error {
 					if c.isCut(name) {
 						return nil
 					}
@@ -173,8 +173,8 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 					uncut[which]++
 				}
 			}
-			if t.Logf("%s: %d of %d agents saw it through", which, uncut[which], most+1); uncut[which] > most {
-				t.Errorf("%s: no agent ended in the middle", which)
+			if t.Logf("%s: %d of %d Services converged without interruption", which, uncut[which], most+1); uncut[which] > most {
+				t.Errorf("%s: no Service was interrupted", which)
 			}
 		}
 		w.stop()
@@ -184,7 +184,7 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 			if _, begun := uncut[which]; !begun {
 				continue
 			}
-			w.eventually(name+" to be as it should", func(ctx context.Context) error { return events[which].end(ctx, w, name) })
+			w.eventually(name+" to converge", func(ctx context.Context) error { return events[which].end(ctx, w, name) })
 		}
 	}
 	happens("comes")
@@ -201,19 +201,19 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 	}
 	meet("ports", "class", "type", "delete", "address")
 
-	// Nothing in the hub is anybody's but theirs.
+	// The hub must have no leaked objects.
 	list := &clusterv1.LoadBalancerList{}
 	w.must(w.hub.api.List(t.Context(), list, client.InNamespace(w.hubNamespace)))
 	for _, l := range list.Items {
 		key, ok := service.Origin(&l)
 		if !ok || all[key.Name] == "type" || all[key.Name] == "delete" {
-			t.Errorf("LoadBalancer %s is left of Service %s", l.Name, key)
+			t.Errorf("leaked LoadBalancer %s of Service %s", l.Name, key)
 		}
 	}
 	groups := &v1alpha1.TargetGroupList{}
 	w.must(w.hub.api.List(t.Context(), groups, client.InNamespace(w.hubNamespace)))
 	if len(groups.Items) != 1 {
-		t.Errorf("%d TargetGroups, want that of the Nodes", len(groups.Items))
+		t.Errorf("got %d TargetGroups, want only the one for Nodes", len(groups.Items))
 	}
 	for name, which := range all {
 		if which != "delete" {
@@ -225,7 +225,7 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 	}
 }
 
-// isServed says what a Service lacks that should show what its one LoadBalancer has, as it stands.
+// checkServed returns an error unless the Service and its LoadBalancer are in sync and programmed.
 func isServed(ctx context.Context, w *world, name string) error {
 	s, err := w.get(ctx, name)
 	if err != nil {
@@ -238,7 +238,7 @@ func isServed(ctx context.Context, w *world, name string) error {
 	in := s.Status.LoadBalancer.Ingress
 	switch condition := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
 	case l.DeletionTimestamp != nil || !service.MadeFrom(l, s) || l.Annotations[v1alpha1.AnnotationClass] != s.Annotations[v1alpha1.AnnotationClass]:
-		return errors.New("the LoadBalancer is from before")
+		return errors.New("the LoadBalancer is stale")
 	case l.Spec.Ports[0].Port != s.Spec.Ports[0].Port || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort:
 		return fmt.Errorf("the LoadBalancer has the ports %+v", l.Spec.Ports)
 	case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || in[0].Ports[0].Port != s.Spec.Ports[0].Port:
@@ -246,12 +246,12 @@ func isServed(ctx context.Context, w *world, name string) error {
 	case !service.Holds(s, service.InStatus) || len(s.Finalizers) != 1:
 		return fmt.Errorf("the Service has the finalizers %q", s.Finalizers)
 	case condition == nil || condition.Reason != clusterv1.ReasonProgrammed:
-		return fmt.Errorf("the Service says %+v", condition)
+		return fmt.Errorf("got condition %+v", condition)
 	}
 	return nil
 }
 
-// isServedElsewhere is isServed, at the address that the event "address" gave.
+// checkServedAtNewAddress is like checkServed, but also requires an address with newAddressPrefix.
 func isServedElsewhere(ctx context.Context, w *world, name string) error {
 	s, err := w.get(ctx, name)
 	if err != nil {
@@ -269,7 +269,7 @@ func isReleased(ctx context.Context, w *world, name string) error {
 		return err
 	}
 	if left(s) {
-		return fmt.Errorf("something is left: %+v, %+v", s.ObjectMeta, s.Status)
+		return fmt.Errorf("cleanup is incomplete: %+v, %+v", s.ObjectMeta, s.Status)
 	}
 	_, err = w.loadBalancer(ctx, name)
 	return absent(err)
@@ -277,13 +277,13 @@ func isReleased(ctx context.Context, w *world, name string) error {
 
 func isGone(ctx context.Context, w *world, name string) error {
 	if _, err := w.get(ctx, name); absent(err) != nil {
-		return errors.New("the Service is there")
+		return errors.New("the Service still exists")
 	}
 	_, err := w.loadBalancer(ctx, name)
 	return absent(err)
 }
 
-// left says that something of ours is at a Service.
+// hasAgentFields reports whether s still has any field that the agent writes.
 func left(s *v1.Service) bool {
 	return len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.Marked(s) || s.Annotations[v1alpha1.AnnotationPublished] != ""
 }

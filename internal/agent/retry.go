@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// A key that failed is tried again after these, twice as long each time. The most is less while few
-// keys fail, so that they are done soon after an API server is back: all together try retryRate times a second.
+// Failed keys are retried with exponential backoff. The cap grows from maxFastRetryDelay to
+// maxRetryDelay with the number of failing keys, aiming at retryRate retries per second in total. A
+// few keys therefore recover quickly after an outage.
 const (
 	retryFirst     = 20 * time.Millisecond
 	retryMost      = 5 * time.Second
@@ -21,8 +22,8 @@ const (
 	retryRate      = 200
 )
 
-// retrying tries again what failed, each key at its own pace. An API server that is away fails for
-// every key: that is a warning, not an error each, and none again until the key fails otherwise.
+// retryingReconciler retries failed reconciles with per-key backoff. Because an outage fails every
+// key, it logs a warning only when a key starts failing or the reason changes.
 type retrying struct {
 	next  reconcile.Reconciler
 	pace  workqueue.TypedRateLimiter[reconcile.Request]
@@ -30,21 +31,21 @@ type retrying struct {
 	about string
 
 	mu      sync.Mutex
-	failing map[reconcile.Request]metav1.StatusReason // as it failed last
+	failing map[reconcile.Request]metav1.StatusReason // reason of the last failure
 }
 
 func newRetrying(next reconcile.Reconciler, about string, log *slog.Logger) *retrying {
 	return &retrying{next: next, about: about, log: log, failing: map[reconcile.Request]metav1.StatusReason{}, pace: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](retryFirst, retryMost)}
 }
 
-// Reconcile never fails.
+// Reconcile converts errors to delayed requeues, so it never returns an error.
 func (r *retrying) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	result, err := r.next.Reconcile(ctx, req)
 	switch {
 	case err == nil:
 		r.mend(req)
 		return result, nil
-	case ctx.Err() != nil: // we are stopping
+	case ctx.Err() != nil: // shutting down
 		return reconcile.Result{}, nil
 	}
 	wait, isNew := r.wait(req, err)
@@ -52,7 +53,7 @@ func (r *retrying) Reconcile(ctx context.Context, req reconcile.Request) (reconc
 	if isNew {
 		level = slog.LevelWarn
 	}
-	r.log.Log(ctx, level, "failed, will be tried again", "what", r.about, "key", req.NamespacedName, "wait", wait, "err", err)
+	r.log.Log(ctx, level, "reconcile failed; retrying", "controller", r.about, "key", req.NamespacedName, "retryAfter", wait, "err", err)
 	return reconcile.Result{RequeueAfter: wait}, nil
 }
 
@@ -63,7 +64,8 @@ func (r *retrying) mend(req reconcile.Request) {
 	r.pace.Forget(req)
 }
 
-// wait is until the next try; isNew tells that the key didn't fail so the last time.
+// recordFailure returns the retry delay. isNew is false if the previous attempt failed for the same
+// reason.
 func (r *retrying) wait(req reconcile.Request, err error) (wait time.Duration, isNew bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

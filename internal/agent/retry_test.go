@@ -15,7 +15,7 @@ import (
 var key = types.NamespacedName{Namespace: "default", Name: "web"}
 
 func TestRetryingPacesEachKeyAndIsQuietAtTheEnd(t *testing.T) {
-	fails := errors.New("away")
+	fails := errors.New("unreachable")
 	r := newRetrying(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {
 		return reconcile.Result{}, fails
 	}), "test", slog.New(slog.DiscardHandler))
@@ -29,7 +29,7 @@ func TestRetryingPacesEachKeyAndIsQuietAtTheEnd(t *testing.T) {
 		last = result.RequeueAfter
 	}
 	if last != retryMostOfFew {
-		t.Errorf("one alone ends at %s", last)
+		t.Errorf("final delay with one failing key = %s, want maxFastRetryDelay", last)
 	}
 	for i := range 5 * retryRate {
 		many := reconcile.Request{NamespacedName: types.NamespacedName{Name: fmt.Sprint(i)}}
@@ -38,10 +38,10 @@ func TestRetryingPacesEachKeyAndIsQuietAtTheEnd(t *testing.T) {
 		}
 	}
 	if result, _ := r.Reconcile(t.Context(), req); result.RequeueAfter != retryMost {
-		t.Errorf("one of many ends at %s", result.RequeueAfter)
+		t.Errorf("final delay with many failing keys = %s, want maxRetryDelay", result.RequeueAfter)
 	}
 	if result, _ := r.Reconcile(t.Context(), reconcile.Request{}); result.RequeueAfter != retryFirst {
-		t.Errorf("another key waits %s", result.RequeueAfter)
+		t.Errorf("delay for a new key = %s, want initialRetryDelay", result.RequeueAfter)
 	}
 	stopping, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -23,16 +23,16 @@ func annotate(key, value string) func(*v1.Service) {
 	return func(s *v1.Service) { s.Annotations[key] = value }
 }
 
-// The fourth write says what is waited for, and is left out where the hub is done by then.
+// Publishing a Service takes at most four writes: finalizer, LoadBalancer, status and event.
 func TestAServiceIsPublishedInFourWrites(t *testing.T) {
 	w := newWorld(t)
 	w.create("first")
-	w.says("first", clusterv1.ReasonProgrammed) // the agent is warm
+	w.says("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
 	count := w.count()
 	w.create("web", class("fairlead.dev/edge"))
 	s := w.published("web")
 	if note := w.says("web", clusterv1.ReasonProgrammed); !strings.Contains(note, s.Status.LoadBalancer.Ingress[0].IP) {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
 	if !slices.Contains(s.Finalizers, service.Finalizer) || s.Annotations[v1alpha1.AnnotationLoadBalancer] != w.lbKey("web").Name {
 		t.Errorf("finalizers %q, annotations %v", s.Finalizers, s.Annotations)
@@ -48,7 +48,7 @@ func TestAServiceIsPublishedInFourWrites(t *testing.T) {
 		t.Errorf("LoadBalancer %+v", l)
 	}
 	if got := count.writes(); len(got) < 3 || len(got) > 4 {
-		t.Errorf("%d writes:%s", len(got), show(got))
+		t.Errorf("unexpected number of writes (%d):%s", len(got), show(got))
 	}
 }
 
@@ -69,7 +69,7 @@ func TestOtherServicesAreLeftAlone(t *testing.T) {
 	s, err := w.get(t.Context(), "foreign")
 	w.must(err)
 	if len(s.Finalizers) != 1 || s.Status.LoadBalancer.Ingress[0].IP != "192.0.2.1" {
-		t.Errorf("it was touched: %+v", s)
+		t.Errorf("another controller's Service was modified: %+v", s)
 	}
 	w.patch("foreign", `{"metadata":{"finalizers":null}}`)
 }
@@ -83,7 +83,7 @@ func TestUnclassedServicesAreIgnoredWhereWeAreNotTheDefault(t *testing.T) {
 	w.start()
 	w.published("classed")
 	if _, err := w.loadBalancer(t.Context(), "unclassed"); absent(err) != nil {
-		t.Errorf("a LoadBalancer was made: %v", err)
+		t.Errorf("Service without a class got a LoadBalancer: %v", err)
 	}
 }
 
@@ -95,11 +95,11 @@ func TestADeletedServiceGoesAfterItsLoadBalancer(t *testing.T) {
 	w.delete("web")
 	w.lbDeleting("web")
 	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, service.Finalizer) {
-		t.Errorf("the Service doesn't wait: %v, %q", err, s.Finalizers)
+		t.Errorf("Service was released before its LoadBalancer was deleted: error %v, finalizers %q", err, s.Finalizers)
 	}
 	w.manager.set(func(m *manager) { m.keep = false })
 	w.gone("web")
-	// The name is free again.
+	// A Service with the same name can be created again.
 	w.create("web")
 	w.published("web")
 }
@@ -114,7 +114,7 @@ func TestATypeChangeReleases(t *testing.T) {
 	w.published("web")
 }
 
-// However a Service flaps, it ends as it is: served by one LoadBalancer of its own, or released.
+// After rapid changes of its type and class, a Service converges on its final spec.
 func TestAServiceThatFlapsEndsAsItIs(t *testing.T) {
 	w := newWorld(t)
 	w.create("web")
@@ -124,7 +124,7 @@ func TestAServiceThatFlapsEndsAsItIs(t *testing.T) {
 		w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/class":"gold"}}}`)
 		w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/class":null}}}`)
 	}
-	w.eventually("the Service to show what its LoadBalancer has", func(ctx context.Context) error {
+	w.eventually("the Service status to match its LoadBalancer", func(ctx context.Context) error {
 		l, err := w.loadBalancer(ctx, "web")
 		if err != nil {
 			return err
@@ -135,7 +135,7 @@ func TestAServiceThatFlapsEndsAsItIs(t *testing.T) {
 		}
 		switch in := s.Status.LoadBalancer.Ingress; {
 		case l.DeletionTimestamp != nil || l.Annotations[v1alpha1.AnnotationClass] != "":
-			return errors.New("the LoadBalancer is from before")
+			return errors.New("the LoadBalancer is stale")
 		case l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort:
 			return errors.New("the LoadBalancer has another nodePort")
 		case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || !service.Holds(s, service.InStatus):
@@ -159,7 +159,7 @@ func TestAClassChangeReleasesAndServesAnew(t *testing.T) {
 	w.create("web", annotate(v1alpha1.AnnotationClass, "edge"))
 	old := w.published("web").Status.LoadBalancer.Ingress[0].IP
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/class":"gold"}}}`)
-	w.loadBalancerThat("web", "has the other class", func(l *clusterv1.LoadBalancer) error {
+	w.loadBalancerThat("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "gold" {
 			return errors.New(l.Spec.ClassName)
 		}
@@ -171,7 +171,7 @@ func TestAClassChangeReleasesAndServesAnew(t *testing.T) {
 		}
 		return nil
 	})
-	// To a class of somebody else, by way of another type.
+	// spec.loadBalancerClass can only be changed together with the type.
 	w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
 	w.patch("web", `{"spec":{"type":"LoadBalancer","loadBalancerClass":"example.com/theirs"}}`)
 	w.released("web")
@@ -184,13 +184,13 @@ func TestARefusalIsSaidOnce(t *testing.T) {
 	})
 	s := w.create("web")
 	if note := w.says("web", clusterv1.ReasonPoolExhausted); !strings.Contains(note, "delete a LoadBalancer") {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
-	// A restart repeats nothing, nor does a change that leaves the refusal as it is.
+	// Neither a restart nor an unrelated change repeats the event.
 	w.stop()
 	w.start()
 	w.patch("web", `{"spec":{"ports":[{"name":"http","port":81,"targetPort":8080}]}}`)
-	w.loadBalancerThat("web", "has the other port", func(l *clusterv1.LoadBalancer) error {
+	w.loadBalancerThat("web", "has port 81", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.Ports[0].Port != 81 {
 			return errors.New("not yet")
 		}
@@ -209,7 +209,7 @@ func TestWhatTheHubsSchemaRefusesIsSaid(t *testing.T) {
 	count := w.count()
 	w.create("web", annotate(v1alpha1.AnnotationAddresses, "192.0.2.1,192.0.2.2,192.0.2.3,192.0.2.4,192.0.2.5,192.0.2.6,192.0.2.7,192.0.2.8,192.0.2.9"))
 	if note := w.says("web", clusterv1.ReasonInvalid); !strings.Contains(note, "spec.addresses") {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
 	tries := 0
 	for _, x := range count.writes() {
@@ -218,7 +218,7 @@ func TestWhatTheHubsSchemaRefusesIsSaid(t *testing.T) {
 		}
 	}
 	if tries > 4 {
-		t.Errorf("%d tries at a write that can't succeed", tries)
+		t.Errorf("got %d attempts to write an invalid object, want at most 4", tries)
 	}
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/addresses":"192.0.2.1"}}}`)
 	if s := w.published("web"); s.Status.LoadBalancer.Ingress[0].IP != "192.0.2.1" {
@@ -234,11 +234,11 @@ func TestANameThatIsTakenInTheHubIsLeftAlone(t *testing.T) {
 	w.create("web")
 	w.says("web", service.ReasonNameTaken)
 	w.delete("web")
-	w.eventually("the Service to go", func(ctx context.Context) error {
+	w.eventually("the Service to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, "web")
 		return absent(err)
 	})
 	if l, err := w.loadBalancer(t.Context(), "web"); err != nil || l.DeletionTimestamp != nil || len(l.Annotations) > 0 {
-		t.Errorf("somebody's LoadBalancer was touched: %v, %+v", err, l)
+		t.Errorf("unrelated LoadBalancer was modified: %v, %+v", err, l)
 	}
 }

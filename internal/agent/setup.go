@@ -24,31 +24,31 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 )
 
-// shutdown bounds how long writes that run may take to end.
+// shutdownTimeout is how long in-flight writes have to finish at shutdown.
 const shutdown = 2 * time.Second
 
-// Options of an agent.
+// Options configures an agent.
 type Options struct {
-	// Tenant and Hub reach the API servers. Neither is throttled here.
+	// Tenant and Hub are the client configs of the two clusters. The agent adds no rate limit to
+	// them.
 	Tenant, Hub *rest.Config
 	// HubNamespace is the tenant's namespace in the hub.
 	HubNamespace string
 	// TenantName is the Tenant's name in the hub.
 	TenantName string
-	// Instance names this process in Lease and events.
+	// Instance identifies this process in the Lease and in events.
 	Instance string
 	Filter   service.Filter
 	Scheme   *runtime.Scheme
 	Logger   *slog.Logger
-	// Members, in a management cluster of Cluster API whose hub is another one, follow the Machines behind its LoadBalancers, which
-	// are mirrored to the hub; nil: none is.
+	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
+	// cluster with a remote hub. If it is nil, LoadBalancers are not mirrored to the hub.
 	Members machine.Members
-	// Metrics gets the agent's.
+	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
 }
 
-// ManagerOptions completes what makes the tenant's manager an agent's: caches, mapper, logger. What it
-// doesn't set is the caller's.
+// ManagerOptions returns m with the agent's cache, REST mapper, logger and timeouts.
 func ManagerOptions(o Options, m manager.Options) manager.Options {
 	timeout := shutdown
 	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, mapper, tenantCache()
@@ -58,22 +58,22 @@ func ManagerOptions(o Options, m manager.Options) manager.Options {
 	m.Logger = logr.FromSlogHandler(o.Logger.Handler())
 	m.Metrics, m.HealthProbeBindAddress = metricsserver.Options{BindAddress: "0"}, "0"
 	m.GracefulShutdownTimeout = &timeout
-	// An API server that is away at the start is waited for.
+	// Wait indefinitely for an API server that is down at startup.
 	m.Controller.CacheSyncTimeout = math.MaxInt64
 	return m
 }
 
-// NewManager makes the tenant's manager.
+// NewManager returns a controller-runtime manager for the tenant cluster.
 func NewManager(o Options, m manager.Options) (manager.Manager, error) {
 	mgr, err := manager.New(apiretry.Config(o.Tenant), ManagerOptions(o, m))
 	if err != nil {
-		return nil, fmt.Errorf("making the tenant's manager: %w", err)
+		return nil, fmt.Errorf("creating controller manager for the tenant cluster: %w", err)
 	}
 	return mgr, nil
 }
 
-// Setup adds the agent to the tenant's manager. It works for as long as the Bond holds: the manager ends with the reason
-// when it doesn't any more. complete, of an agent that leads, returns once it has read all that it needs of both clusters.
+// Setup adds the agent's controllers to mgr, which stops with an error when the Session becomes
+// invalid. The leader can call waitForSync to block until the caches of both clusters have synced.
 func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(context.Context) error, err error) {
 	m := syncer.NewMetrics(o.TenantName)
 	l := &lease{contact: c, bond: b, now: make(chan struct{}, 1), log: o.Logger, metrics: m}
@@ -82,7 +82,7 @@ func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(c
 		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, mapper, hubCache(o.HubNamespace), mgr.GetLogger()
 	})
 	if err != nil {
-		return nil, fmt.Errorf("making the hub's clients: %w", err)
+		return nil, fmt.Errorf("creating hub clients: %w", err)
 	}
 	if err := o.Metrics.Register(m.Registry); err != nil {
 		return nil, fmt.Errorf("registering metrics: %w", err)
@@ -95,7 +95,7 @@ func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(c
 	defaultsOptions.Scheme, defaultsOptions.Mapper = o.Scheme, rights
 	defaultsHub, err := cache.New(hubConfig, defaultsOptions)
 	if err != nil {
-		return nil, fmt.Errorf("making the cache of classes: %w", err)
+		return nil, fmt.Errorf("creating Tenant and LoadBalancerClass cache: %w", err)
 	}
 	l.newest = newest(hub.GetCache(), o.HubNamespace)
 	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.soon, targetTypeChanged: make(chan event.GenericEvent, 1)}
@@ -118,7 +118,7 @@ func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(c
 	e := &epochs{sources: sources, contact: c, bond: b, noted: l.soon, log: o.Logger}
 	for _, r := range []manager.Runnable{hub, d, events, l, e} {
 		if err := mgr.Add(r); err != nil {
-			return nil, fmt.Errorf("adding a part of the agent: %w", err)
+			return nil, fmt.Errorf("adding runnable to the controller manager: %w", err)
 		}
 	}
 	return func(ctx context.Context) error { return known(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil

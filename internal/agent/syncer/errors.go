@@ -15,11 +15,14 @@ import (
 
 // Reasons of conditions and events in the tenant cluster.
 const (
-	// ReasonHubRefuses: the hub doesn't let the agent write; the message says why.
+	// ReasonHubRefuses: the hub's API server rejected a write from the agent; give the message to the
+	// platform team.
 	ReasonHubRefuses = "HubRefuses"
-	// ReasonHubUnreachable: the agent can't write to the hub; ask the hub's operator. It goes on by itself.
+	// ReasonHubUnreachable: the agent cannot reach the hub and keeps retrying; contact the platform
+	// team if this persists.
 	ReasonHubUnreachable = "HubUnreachable"
-	// ReasonNodesMissing: most Nodes are gone and nobody was seen to delete them; see to the cluster. They stay targets for a day.
+	// ReasonNodesMissing: most Nodes disappeared without an observed deletion; check whether the
+	// cluster was restored from a backup. They remain targets for 24 hours.
 	ReasonNodesMissing = "NodesMissing"
 )
 
@@ -34,7 +37,7 @@ const (
 type nameConflictError objectID
 
 func (e nameConflictError) Error() string {
-	return fmt.Sprintf("the hub has another %s of that name: %s", e.kind, e.name)
+	return fmt.Sprintf("an unrelated %s named %s already exists in the hub", e.kind, e.name)
 }
 
 // IgnorePermanent returns nil if retrying cannot fix any of the errors in err.
@@ -49,7 +52,8 @@ func IgnorePermanent(err error) error {
 	return err
 }
 
-// unreachable tells an API server that can't answer now, or that nothing was heard of, from one that says what it has against a request.
+// isUnreachable reports whether err means that the API server is down or overloaded, as opposed to
+// rejecting the request.
 func unreachable(err error) bool {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {
@@ -62,9 +66,9 @@ func unreachable(err error) bool {
 	return false
 }
 
-// hubProblem says what the user is told of a write that the hub didn't take, and when it is tried again; retry is 0 where nothing
-// but the next try says that it may go on. tell is false while that may pass by itself: an API server that has just come back
-// forbids everything for a moment.
+// hubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
+// means normal backoff. visible is false while the failure may be transient. For example, a
+// restarted API server briefly returns Forbidden for every request.
 func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, tell bool) {
 	retry = RejectedRetry
 	switch {
@@ -72,23 +76,23 @@ func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Du
 		p.Reason, p.Message = clusterv1.ReasonNameTaken, err.Error()
 		return p, retry, true
 	case apierrors.IsInvalid(err):
-		p.Reason, p.Message = clusterv1.ReasonInvalid, "the hub refuses it: "+invalid(err)
+		p.Reason, p.Message = clusterv1.ReasonInvalid, "the load balancer configuration is invalid: "+invalid(err)
 		return p, retry, true
 	case apierrors.IsForbidden(err):
-		p.Reason, p.Message = ReasonHubRefuses, "the hub doesn't let the agent write: ask the hub's operator ("+err.Error()+")"
+		p.Reason, p.Message = ReasonHubRefuses, "the Fairlead agent is forbidden to write to the hub cluster; contact the platform team ("+err.Error()+")"
 	case apierrors.IsUnauthorized(err):
-		p.Reason, p.Message = ReasonHubRefuses, "the hub doesn't accept the agent's credentials: ask the hub's operator for new ones and start the agent with them"
+		p.Reason, p.Message = ReasonHubRefuses, "the hub cluster rejected the Fairlead agent's credentials; get new ones from the platform team and restart the agent"
 	case unreachable(err):
 		retry = 0
-		p.Reason, p.Message = ReasonHubUnreachable, "the agent can't write to the hub: ask the hub's operator, it goes on by itself"
+		p.Reason, p.Message = ReasonHubUnreachable, "the Fairlead agent cannot reach the hub cluster and keeps retrying; contact the platform team if this persists"
 	default:
 		retry = ErrorRetry
-		p.Reason, p.Message = ReasonHubRefuses, "the hub doesn't take what the agent writes: ask the hub's operator, it goes on by itself ("+err.Error()+")"
+		p.Reason, p.Message = ReasonHubRefuses, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the platform team if this persists ("+err.Error()+")"
 	}
 	return p, retry, failing >= ReportDelay
 }
 
-// invalid is what the API server says of a refused object, without its name.
+// validationCauses returns the field errors of an Invalid error, without the object's name.
 func invalid(err error) string {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) || status.Status().Details == nil || len(status.Status().Details.Causes) == 0 {

@@ -241,7 +241,7 @@ func (l *Loop[T, H]) release(ctx context.Context, key Key, obj T, current H) (ti
 	if err := l.adapter.RemoveFinalizer(ctx, obj); err != nil {
 		return 0, err
 	}
-	l.env.Log.Info("released", "source", l.name, "key", key)
+	l.env.Log.Info("released load balancer", "source", l.name, "key", key)
 	return 0, nil
 }
 

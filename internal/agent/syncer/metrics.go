@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics of one agent.
+// Metrics holds the metrics of one agent.
 type Metrics struct {
 	Registry      *prometheus.Registry
 	Publish       prometheus.Histogram
@@ -20,25 +20,25 @@ func NewMetrics(tenant string) *Metrics {
 	m := &Metrics{
 		Registry: prometheus.NewRegistry(),
 		Publish: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fairlead_agent_publish_seconds", Help: "From a Service first seen without an address to its address written to its status.",
+			Name: "fairlead_agent_publish_seconds", Help: "Time from observing a Service without an address to publishing its address.",
 			Buckets: []float64{.02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300},
 		}),
 		Propagation: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "fairlead_agent_propagation_seconds", Help: "From a Service created or changed, as this agent saw it, until it saw that the proxies serve it so.",
+			Name: "fairlead_agent_propagation_seconds", Help: "Time from observing a new or changed Service to observing that the proxies have applied it.",
 			ConstLabels: prometheus.Labels{"tenant": tenant},
 			Buckets:     []float64{.02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300},
 		}, []string{"event"}),
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_agent_writes_total", Help: "Writes to the tenant's and the hub's API server, by what was written.",
+			Name: "fairlead_agent_writes_total", Help: "Number of API writes by the agent, by cluster, resource and result.",
 		}, []string{"cluster", "what", "result"}),
 		EventsDropped: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "fairlead_agent_events_dropped_total", Help: "Events that were not written; the condition of the Service says the same.",
+			Name: "fairlead_agent_events_dropped_total", Help: "Number of Kubernetes events that the agent dropped because its queue was full or the write failed.",
 		}),
 		Targets: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "fairlead_agent_targets", Help: "Nodes that are targets.",
+			Name: "fairlead_agent_targets", Help: "Number of Nodes that are load balancer targets.",
 		}),
 		LeaseRenewed: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "fairlead_agent_lease_renewed_timestamp_seconds", Help: "When the agent last renewed its Lease in the hub.",
+			Name: "fairlead_agent_lease_renewed_timestamp_seconds", Help: "Unix time when the agent last renewed its Lease in the hub.",
 			ConstLabels: prometheus.Labels{"tenant": tenant},
 		}),
 	}

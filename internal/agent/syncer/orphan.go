@@ -4,35 +4,39 @@ import (
 	"time"
 )
 
-// HeldFor is how long a LoadBalancer is held whose Service is missing, though nobody was seen to delete it.
+// RetentionPeriod is how long a LoadBalancer is kept after its Service disappears without an
+// observed deletion.
 const HeldFor = 24 * time.Hour
 
-// Evidence is what is known of a LoadBalancer whose Service isn't in the cache.
+// OrphanState describes a LoadBalancer whose Service is not in the cache.
 type Evidence struct {
-	// Made: the LoadBalancer says that an agent made it from that Service.
+	// Owned is true if an agent created the LoadBalancer for that Service.
 	Made bool
-	// Listed: the cache of Services has listed all of them since the agent's start.
+	// Listed is true if the Service cache has synced.
 	Listed bool
-	// Absent: the API server itself, asked just now, knows no such Service.
+	// Absent is true if an uncached read confirmed that the Service does not exist.
 	Absent bool
-	// Deleted: a watch saw the Service being deleted.
+	// Deleted is true if a watch observed the deletion of the Service.
 	Deleted bool
-	// HeldUntil is what the LoadBalancer says about that, in RFC 3339; empty, or no time: nothing.
+	// RetainUntil is the LoadBalancer's retention deadline in RFC 3339 format. An invalid value
+	// counts as unset.
 	HeldUntil string
 	Now       time.Time
 }
 
-// Orphan says why a LoadBalancer is to be kept, "" if it is to be deleted; and until when it is held, if it is.
+// EvaluateOrphan returns the reason to keep a LoadBalancer, or "" to delete it, and the retention
+// deadline if there is one.
 //
-// A Service that is missing is not a deleted one: its cluster may have been restored from an older copy, or half.
+// A missing Service was not necessarily deleted. Its cluster may have been restored from an old or
+// partial backup.
 func Orphan(e Evidence) (keep string, until time.Time) {
 	switch {
 	case !e.Made:
-		return "no agent made it", until
+		return "the LoadBalancer was not created by an agent", until
 	case !e.Listed:
-		return "not all Services are listed yet", until
+		return "the Service cache has not synced", until
 	case !e.Absent:
-		return "its Service exists", until
+		return "the Service still exists", until
 	case e.Deleted:
 		return "", until
 	}
@@ -43,5 +47,5 @@ func Orphan(e Evidence) (keep string, until time.Time) {
 	if !e.Now.Before(until) {
 		return "", time.Time{}
 	}
-	return "nobody was seen to delete its Service", until
+	return "no deletion of the Service was observed", until
 }

@@ -44,8 +44,8 @@ func (e *Expectations[K, V]) Pending(key K, cached client.Object) (value V, wait
 // Forget drops the last write.
 func (e *Expectations[K, V]) Forget(key K) { e.writes.Delete(key) }
 
-// Older tells whether resource version a comes before b. What is no version is not older,
-// which costs at most one write more.
+// Older reports whether resource version a precedes b. It returns false for invalid versions, which
+// causes at most one extra write.
 func Older(a, b string) bool {
 	c, err := resourceversion.CompareResourceVersion(a, b)
 	return err == nil && c < 0

@@ -26,7 +26,7 @@ func TestMemoryHoldsUntilTheCacheShows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &Expectations[Key, string]{}
 		if _, _, ok := m.Pending(key, nil); ok {
-			t.Error("it knows what was never written")
+			t.Error("pending before any write")
 		}
 		m.Expect(key, "x", "100")
 		for _, cached := range []string{"9", "99"} {
@@ -35,19 +35,19 @@ func TestMemoryHoldsUntilTheCacheShows(t *testing.T) {
 			}
 		}
 		if _, _, ok := m.Pending(key, nil); !ok {
-			t.Error("an object that the cache doesn't have yet is forgotten")
+			t.Error("not pending although the object is not cached")
 		}
 		if _, _, ok := m.Pending(key, at("100")); ok {
-			t.Error("it isn't forgotten when the cache has it")
+			t.Error("still pending after the cache caught up")
 		}
 		m.Expect(key, "x", "100")
 		if _, _, ok := m.Pending(key, at("no number")); ok {
-			t.Error("versions that are no numbers hold something up")
+			t.Error("still pending with an invalid resource version")
 		}
 		m.Expect(key, "x", "100")
-		time.Sleep(CacheTimeout) // of the bubble's clock
+		time.Sleep(CacheTimeout) // fake clock
 		if _, _, ok := m.Pending(key, nil); ok {
-			t.Error("it holds for ever")
+			t.Error("still pending after CacheTimeout")
 		}
 	})
 }
@@ -62,20 +62,20 @@ func TestHubProblem(t *testing.T) {
 		retry   time.Duration
 		tell    bool
 	}{
-		{"what can't become true is told at once", apierrors.NewInvalid(clusterv1.GroupVersion.WithKind("LoadBalancer").GroupKind(), "x", nil), 0, clusterv1.ReasonInvalid, RejectedRetry, true},
-		{"an API server that just came back", apierrors.NewForbidden(resource, "x", nil), time.Second, ReasonHubRefuses, RejectedRetry, false},
-		{"no rights", apierrors.NewForbidden(resource, "x", nil), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
-		{"no credentials that it knows", apierrors.NewUnauthorized("x"), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
-		{"away for a moment", errors.New("refused"), time.Second, ReasonHubUnreachable, 0, false},
-		{"away", errors.New("refused"), ReportDelay, ReasonHubUnreachable, 0, true},
-		{"too many ask", apierrors.NewTooManyRequests("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
-		{"nobody behind a load balancer", apierrors.NewGenericServerResponse(http.StatusBadGateway, "patch", resource, "x", "", 0, true), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"invalid is reported immediately", apierrors.NewInvalid(clusterv1.GroupVersion.WithKind("LoadBalancer").GroupKind(), "x", nil), 0, clusterv1.ReasonInvalid, RejectedRetry, true},
+		{"briefly forbidden", apierrors.NewForbidden(resource, "x", nil), time.Second, ReasonHubRefuses, RejectedRetry, false},
+		{"forbidden", apierrors.NewForbidden(resource, "x", nil), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
+		{"unauthorized", apierrors.NewUnauthorized("x"), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
+		{"briefly unreachable", errors.New("refused"), time.Second, ReasonHubUnreachable, 0, false},
+		{"unreachable", errors.New("refused"), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"too many requests", apierrors.NewTooManyRequests("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
+		{"bad gateway", apierrors.NewGenericServerResponse(http.StatusBadGateway, "patch", resource, "x", "", 0, true), ReportDelay, ReasonHubUnreachable, 0, true},
 		{"not ready", apierrors.NewServiceUnavailable("x"), ReportDelay, ReasonHubUnreachable, 0, true},
 		{"too slow", apierrors.NewTimeoutError("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
-		{"a webhook that is dead for a moment", apierrors.NewInternalError(errors.New("x")), time.Second, ReasonHubRefuses, ErrorRetry, false},
-		{"a webhook that is dead", apierrors.NewInternalError(errors.New("x")), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
-		{"a field that it doesn't know", apierrors.NewBadRequest("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
-		{"more than it takes", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+		{"brief webhook failure", apierrors.NewInternalError(errors.New("x")), time.Second, ReasonHubRefuses, ErrorRetry, false},
+		{"persistent webhook failure", apierrors.NewInternalError(errors.New("x")), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+		{"bad request", apierrors.NewBadRequest("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+		{"request too large", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
 	} {
 		p, retry, tell := hubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
 		if p.Reason != c.reason || retry != c.retry || tell != c.tell || p.Message == "" {
@@ -117,7 +117,7 @@ func TestOrphan(t *testing.T) {
 			held = until.Sub(now)
 		}
 		if (keep != "") != c.keep || held != c.held {
-			t.Errorf("%+v: %q, held for %s", c.e, keep, held)
+			t.Errorf("%+v: got reason %q, retained for %s", c.e, keep, held)
 		}
 	}
 }

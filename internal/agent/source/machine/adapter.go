@@ -24,8 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// errIsHub says what to do.
-var errIsHub = errors.New("this cluster is the hub itself, whose manager follows its Machines: run this agent without --management")
+var errIsHub = errors.New("this cluster is the hub, so the manager already handles its Machines; run the agent without --management")
 
 // adapter implements syncer.Adapter and Hub. It wraps its loop to pause it while a manager runs
 // in the management cluster.
@@ -35,7 +34,7 @@ type adapter struct {
 	writer  *syncer.Writer
 	trigger syncer.Trigger
 	proxied func(class string) (yes, known bool)
-	// enqueueMembers notifies the Machine controllers of a change in the hub.
+	// enqueueMachines notifies the Machine controllers of a change in the hub.
 	enqueueMembers func(syncer.Key)
 	silent         *silence
 	beside         *beside
@@ -50,7 +49,7 @@ func NewSource(env *syncer.Env, mgr manager.Manager, members Members) (syncer.So
 	r := &adapter{Env: env, writer: syncer.NewWriter(env), proxied: env.Defaults.Proxied, silent: newSilence(), beside: newBeside(env.TenantLive, env.Log)}
 	r.Loop = syncer.NewLoop[*clusterv1.LoadBalancer, *clusterv1.LoadBalancer]("mirrors", r.writer, r)
 	env.Metrics.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "fairlead_agent_stands_still", Help: "1 while a manager leads in the management cluster, so that the agent leaves Machines and Clusters alone.",
+		Name: "fairlead_agent_stands_still", Help: "1 if the agent has paused reconciling Machines and Clusters because a Fairlead manager is active in the same management cluster, otherwise 0.",
 	}, r.beside.stands))
 	r.beside.changed = func(ctx context.Context) {
 		all, err := syncer.List[*clusterv1.LoadBalancer](ctx, r.Tenant, &clusterv1.LoadBalancerList{}, client.UnsafeDisableDeepCopy)
@@ -121,7 +120,7 @@ func (r *adapter) Watches() []syncer.Watch {
 	}
 }
 
-// moving reports whether an object is moving to another management cluster, whose agent takes
+// isMoving reports whether an object is moving to another management cluster, whose agent takes
 // over the hub objects.
 func moving(o metav1.Object) bool {
 	_, ok := o.GetAnnotations()[clusterv1.MoveAnnotation]
@@ -176,7 +175,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 			// The hub's status still applies if only a TargetGroup failed.
 			problem, res.InSync = res.Problem, want.Same(have)
 			if problem.Reason == clusterv1.ReasonNameTaken {
-				problem.Message += ", which was not made from this LoadBalancer: rename it, or ask the hub's operator"
+				problem.Message += "; rename this LoadBalancer, or ask the hub administrator to delete the conflicting object"
 			}
 		}
 		next := l.DeepCopy()
@@ -190,12 +189,12 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 			return set, report, nil
 		}
 	case have != nil && !owns(of, have):
-		problem = &diag.Problem{Reason: clusterv1.ReasonNameTaken, Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this one: rename this one, or ask the hub's operator", have.Name)}
+		problem = &diag.Problem{Reason: clusterv1.ReasonNameTaken, Message: fmt.Sprintf("an unrelated LoadBalancer named %s already exists in the hub; rename this LoadBalancer, or ask the hub administrator to delete the other one", have.Name)}
 	case have != nil && have.DeletionTimestamp != nil:
-		problem = &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the hub's LoadBalancer is being deleted, and is made again once it is gone"}
+		problem = &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the copy of this LoadBalancer in the hub is being deleted and will then be recreated"}
 		set.RequeueAfter = syncer.DeletionPollInterval
 	case known && !proxied && l.Spec.ClassName != "":
-		problem = &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("class %q of the hub has no proxies, so that nobody would say when they have stopped: use one that has", l.Spec.ClassName)}
+		problem = &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("LoadBalancerClass %q in the hub does not use Fairlead proxies, so draining of Machines cannot be confirmed; recreate the LoadBalancer with a class that does", l.Spec.ClassName)}
 		set.RequeueAfter = syncer.RejectedRetry
 	}
 	if problem != nil {
@@ -204,7 +203,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 	set, err = r.groups(ctx, of, snapshot)
 	switch {
 	case l.Spec.ClassName == "":
-		problem = &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "no class is named, and the hub marks none as default for this Tenant: set spec.className"}
+		problem = &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "spec.className is empty and the hub has no default class for this Tenant; set spec.className"}
 		set.RequeueAfter = syncer.RejectedRetry
 	case classChanged: // the class is immutable, so delete and recreate
 		set.Primary, set.RequeueAfter = &syncer.Change{Current: have}, syncer.DeletionPollInterval
@@ -231,17 +230,17 @@ func (*adapter) Forget(syncer.Key) {}
 
 func (*adapter) RetentionEvent(of syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.mirrors.%x", until.Unix()), Warning: true, Reason: service.ReasonLoadBalancersMissing,
-		Note: fmt.Sprintf("LoadBalancer %s, and perhaps others, are missing and nobody was seen to delete them: the hub serves them on until %s. The Tenant's condition Ready in the hub names all. "+
-			"Create a LoadBalancer again to keep what it had; create and delete it to give that up at once", of, until.UTC().Format(time.RFC3339))}
+		Note: fmt.Sprintf("LoadBalancer %s and possibly others disappeared without an observed deletion, for example after a restore. The hub keeps serving them until %s and lists them in the Tenant's Ready condition. "+
+			"Recreate a LoadBalancer to keep its address, or recreate and delete it to release the address now", of, until.UTC().Format(time.RFC3339))}
 }
 
-// served says that the hub's proxies serve a LoadBalancer as it is to be there.
+// isServed reports whether the hub's copy of l is up to date and served by the proxies.
 func (r *adapter) served(l, have *clusterv1.LoadBalancer) bool {
 	want := management.Want(l, have)
 	return want.Same(have) && management.Served(have)
 }
 
-// say writes the status.
+// updateStatus patches the status if it changed.
 func (r *adapter) say(ctx context.Context, l, next *clusterv1.LoadBalancer) error {
 	if equality.Semantic.DeepEqual(l.Status, next.Status) {
 		return nil
@@ -249,8 +248,9 @@ func (r *adapter) say(ctx context.Context, l, next *clusterv1.LoadBalancer) erro
 	return r.writeHere(ctx, l, next, true)
 }
 
-// writeHere writes what differs, if the LoadBalancer is as it was read: the controller of members writes there, too. Where it
-// isn't, or is gone, its change wakes us.
+// patchLocal patches a LoadBalancer in the management cluster. It uses optimistic locking because
+// the Machine controller also writes to it. Conflict and NotFound errors are ignored, since the
+// change triggers another reconcile.
 func (r *adapter) writeHere(ctx context.Context, l, next *clusterv1.LoadBalancer, status bool) error {
 	patch := client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{})
 	var err error

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The hub's word on a Machine counts where it serves the LoadBalancer, and is the one that did.
+// Only the hub whose proxies serve a LoadBalancer can confirm that a Machine is drained.
 func TestWhoseWordProves(t *testing.T) {
 	looked := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: "edge"}, Status: clusterv1.LoadBalancerStatus{Conditions: []metav1.Condition{{Type: clusterv1.ConditionAccepted, Status: metav1.ConditionTrue}}}}
 	other := looked.DeepCopy()
@@ -20,13 +20,13 @@ func TestWhoseWordProves(t *testing.T) {
 		have      *clusterv1.LoadBalancer
 		proves    bool
 	}{
-		"the hub that served it":              {"one", "one", looked, true},
-		"another one":                         {"one", "other", looked, false},
-		"none was noted":                      {"", "one", looked, false},
-		"it doesn't say who it is":            {"one", "", looked, true},
-		"a class without proxies":             {"one", "one", other, false},
-		"it has none":                         {"one", "one", nil, false},
-		"its manager hasn't looked, or can't": {"one", "one", &clusterv1.LoadBalancer{}, false},
+		"same hub":                   {"one", "one", looked, true},
+		"different hub":              {"one", "other", looked, false},
+		"no hub recorded":            {"", "one", looked, false},
+		"hub UID unknown":            {"one", "", looked, true},
+		"a class without proxies":    {"one", "one", other, false},
+		"no LoadBalancer in the hub": {"one", "one", nil, false},
+		"not reconciled yet":         {"one", "one", &clusterv1.LoadBalancer{}, false},
 	} {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{clusterv1.HubAnnotation: c.noted}}}
 		if why := (&adapter{Env: &syncer.Env{HubUID: c.is}, proxied: proxied}).unproven(l, c.have); (why == "") != c.proves {
@@ -35,14 +35,13 @@ func TestWhoseWordProves(t *testing.T) {
 	}
 }
 
-// A cluster that is its own hub has the manager follow its Machines.
 func TestNoHubMirrorsToItself(t *testing.T) {
 	if _, err := NewSource(&syncer.Env{ClusterUID: "a", HubUID: "a"}, nil, nil); !errors.Is(err, errIsHub) {
 		t.Error(err)
 	}
 }
 
-// What is deleted here because another management cluster has it now was deleted by nobody: the hub serves it on.
+// Moving a LoadBalancer to another management cluster must not delete it from the hub.
 func TestWhatMovesWasDeletedByNobody(t *testing.T) {
 	for name, c := range map[string]struct {
 		annotations map[string]string
@@ -50,7 +49,7 @@ func TestWhatMovesWasDeletedByNobody(t *testing.T) {
 	}{"deleted": {nil, true}, "moved": {map[string]string{clusterv1.MoveAnnotation: ""}, false}} {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: name, Annotations: c.annotations}}
 		if got := new(adapter).Observe(syncer.WatchEvent[*clusterv1.LoadBalancer]{Type: syncer.Deleted, Object: l}); got != c.deleted {
-			t.Errorf("%s: it was seen to be deleted: %v", name, got)
+			t.Errorf("%s: got deleted = %v", name, got)
 		}
 	}
 }

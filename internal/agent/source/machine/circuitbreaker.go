@@ -7,22 +7,23 @@ import (
 	"time"
 )
 
-// silentFor is how long a hub that gave no answer in time isn't asked again. It is shorter than who asks rests.
+// breakerCooldown is how long requests to the hub are blocked after a timeout. It is shorter than
+// the callers' requeue interval.
 const silentFor = 3 * time.Second
 
-// silence remembers that the hub gives no answer, so that not each asker's worker waits for one. After silentFor one asks again; the
-// others don't before it has heard. It is safe for concurrent use.
+// circuitBreaker keeps workers from blocking on an unresponsive hub. After breakerCooldown it
+// allows one trial request at a time. It is safe for concurrent use.
 type silence struct {
 	now func() time.Time
 
 	mu     sync.Mutex
-	until  time.Time // zero: it answers
-	asking bool      // somebody does, to find out whether it answers again
+	until  time.Time // zero while the breaker is closed
+	asking bool      // a trial request is in flight
 }
 
 func newSilence() *silence { return &silence{now: time.Now} }
 
-// breaks says whether to ask; then the asker calls heard.
+// allow reports whether a request may be sent. If so, the caller must call record afterward.
 func (s *silence) breaks() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,7 +37,7 @@ func (s *silence) breaks() bool {
 	return true
 }
 
-// heard is told what came of an asking: the end of its time, if it ended.
+// record updates the breaker after a request. ctxErr is the error of the request's context.
 func (s *silence) heard(end error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,7 +45,7 @@ func (s *silence) heard(end error) {
 	switch {
 	case errors.Is(end, context.DeadlineExceeded):
 		s.until = s.now().Add(silentFor)
-	case end == nil: // it has answered, or refused, which takes no time
+	case end == nil: // the request succeeded or failed quickly
 		s.until = time.Time{}
 	}
 }

@@ -20,8 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// While a hub hangs two hundred Clusters wait for its word: those who ask for them wait for it once each, then one of them at a time,
-// and so go on with whatever else is to be done. Once it answers all ask it.
+// While the hub hangs, each worker times out at most once, and then one trial request is sent per
+// cooldown. Requests resume when the hub recovers.
 func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 	var hangs atomic.Bool
 	var asked atomic.Int32
@@ -29,7 +29,7 @@ func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 	hub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
 		if hangs.Load() {
-			<-r.Context().Done() // when the asker has hung up
+			<-r.Context().Done() // until the client disconnects
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
@@ -64,7 +64,7 @@ func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 				for l := range waiting {
 					ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 					if got := r.Unsure(ctx, l); !strings.Contains(got, want) {
-						t.Errorf("it says %q, not %q", got, want)
+						t.Errorf("got %q, want it to contain %q", got, want)
 					}
 					cancel()
 				}
@@ -72,38 +72,37 @@ func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 		}
 		all.Wait()
 		if n := asked.Load(); n < 1 && most > 0 || n > most {
-			t.Errorf("asked %d times, and %d at most are meant", n, most)
+			t.Errorf("got %d requests, want at most %d", n, most)
 		}
 	}
-	round("can't be asked", askers)
-	round("can't be asked", 0)
+	round("is unreachable", askers)
+	round("is unreachable", 0)
 	now = now.Add(silentFor)
-	round("can't be asked", 1)
+	round("is unreachable", 1)
 	hangs.Store(false)
 	now = now.Add(silentFor)
 	round("", clusters)
 	round("hasn't got it", clusters)
 }
 
-// An asker that is told to end has found out nothing: another one asks.
 func TestWhoeverEndsHasFoundOutNothing(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	s := &silence{now: func() time.Time { return now }}
 	s.heard(context.DeadlineExceeded)
 	if s.breaks() {
-		t.Error("it is asked at once")
+		t.Error("request allowed during the cooldown")
 	}
 	now = now.Add(silentFor)
 	if !s.breaks() || s.breaks() {
-		t.Error("one asks")
+		t.Error("want exactly one trial request after the cooldown")
 	}
 	if s.heard(context.Canceled); !s.breaks() {
-		t.Error("nobody asks again")
+		t.Error("no trial request allowed after a canceled one")
 	}
 	s.heard(nil)
 	for range 2 {
 		if !s.breaks() {
-			t.Error("all ask")
+			t.Error("request blocked after a success")
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// local are the TargetGroups that were made here for a LoadBalancer's Machines, by their number.
+// localGroups returns a LoadBalancer's Machine TargetGroups in the management cluster, by index.
 func (r *adapter) local(ctx context.Context, of types.NamespacedName) (map[int]*v1alpha1.TargetGroup, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Tenant.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingLabels{v1alpha1.LabelFor: of.Name}); err != nil {
@@ -36,7 +36,7 @@ func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer
 	if snapshot != nil {
 		list.Items = snapshot.Groups
 	} else if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace), client.MatchingLabels{v1alpha1.LabelTargets: name}); err != nil {
-		return nil, fmt.Errorf("listing TargetGroups of the hub: %w", err)
+		return nil, fmt.Errorf("listing TargetGroups in the hub: %w", err)
 	}
 	groups := map[int]*v1alpha1.TargetGroup{}
 	for i := range list.Items {

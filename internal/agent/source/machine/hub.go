@@ -15,44 +15,47 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
-// Hub speaks for the hub, and for the proxies that send to Machines of a management cluster. It is safe for concurrent use.
+// Hub gives the controllers in a management cluster access to the state of the remote hub. It is
+// safe for concurrent use.
 type Hub interface {
-	// Unsure asks the hub, and says why it isn't sure that what the status of a LoadBalancer of the management cluster says is so
-	// there now; "": it is.
+	// VerifyStatus verifies the status of l against the hub. It returns the reason why the status may be
+	// stale, or "" if it is current.
 	Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string
-	// Still is why nothing of the management cluster may be written now; "": it may.
+	// PauseReason returns the reason why writes to the management cluster are paused, or "" if they are
+	// not.
 	Still() string
-	// Sees returns what the hub says of the targets of a TargetGroup of the management cluster, each by its place. since is the
-	// generation in which one was first seen as it stands there now.
+	// ObserveTargets returns a function that looks up the hub's state of each target in g by index. since
+	// returns the generation of g in which a target last changed.
 	Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.Sight, error)
 }
 
-// Members adds what follows Machines and Clusters to the manager of a management cluster. wake has it look at one LoadBalancer of that cluster.
+// SetupFunc adds the Machine and Cluster controllers to mgr. It returns a function that enqueues a
+// LoadBalancer in them.
 type Members func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedName), err error)
 
-// hubRead bounds how long what the hub has is waited for, where it was never read yet.
+// hubReadTimeout limits a read from the hub's API server, or from a cache that has not synced yet.
 const hubRead = 2 * time.Second
 
-// unproven is why the hub's word that a Machine is drained proves nothing; "": it does. have is the hub's LoadBalancer, nil if it has
-// none: then its manager doesn't know which proxies to ask.
+// unverifiedReason returns why the hub cannot be trusted to confirm that a Machine is drained, or
+// "" if it can. have is the hub's copy of l, or nil if there is none.
 func (r *adapter) unproven(l, have *clusterv1.LoadBalancer) string {
 	if !management.Known(have) {
-		return "its manager hasn't looked at the LoadBalancer yet"
+		return "the manager in the hub has not reconciled the LoadBalancer yet"
 	}
 	if yes, _ := r.proxied(have.Spec.ClassName); !yes {
-		return fmt.Sprintf("that proxies serve class %q isn't known, and nobody else says that they have stopped", have.Spec.ClassName)
+		return fmt.Sprintf("LoadBalancerClass %q is unknown or does not use Fairlead proxies, so draining cannot be confirmed", have.Spec.ClassName)
 	}
 	if noted := l.Annotations[clusterv1.HubAnnotation]; r.HubUID != "" && noted != r.HubUID {
-		return "it is another one than served this LoadBalancer before, and its proxies don't serve it yet"
+		return "the hub was replaced, and its proxies do not serve this LoadBalancer yet"
 	}
 	return ""
 }
 
-// Unsure asks the hub itself, within hubRead: what its cache has may be of a time when the hub was there, or another one. One that is
-// silent is asked for one of many.
+// VerifyStatus implements Hub. It bypasses the cache, which is stale if the hub is unreachable or was
+// replaced.
 func (r *adapter) Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string {
-	// The hub's words may differ each time, and a condition that differs is looked at anew.
-	const away = "the hub can't be asked; condition Mirrored says why, and it is asked again by itself"
+	// The message omits the error because each change to the condition triggers another reconcile.
+	const away = "the hub is unreachable and the agent is retrying; see the LoadBalancer's Mirrored condition for the cause"
 	if !r.silent.breaks() {
 		return away
 	}
@@ -66,17 +69,17 @@ func (r *adapter) Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string 
 	return management.Unsure(l, have, r.HubUID)
 }
 
-// Sees returns what the hub says of the targets of a TargetGroup that was made here, each by its place.
+// ObserveTargets implements Hub.
 func (r *adapter) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.Sight, error) {
 	of, n, ok := management.Local(g)
 	if !ok {
-		return nil, fmt.Errorf("TargetGroup %s/%s wasn't made from Machines", g.Namespace, g.Name)
+		return nil, fmt.Errorf("TargetGroup %s/%s was not generated from Machines", g.Namespace, g.Name)
 	}
 	l := &clusterv1.LoadBalancer{}
 	if err := r.Tenant.Get(ctx, of, l); client.IgnoreNotFound(err) != nil {
 		return nil, fmt.Errorf("reading LoadBalancer %s: %w", of, err)
 	}
-	// While the hub has not been read yet, nobody who waits for it is kept from what needs no word of it.
+	// Time out if the hub cache has not synced, so that the caller can continue with its other work.
 	soon, cancel := context.WithTimeout(ctx, hubRead)
 	defer cancel()
 	have, in, err := r.inHub(soon, of, n)
@@ -84,7 +87,9 @@ func (r *adapter) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(
 		if ctx.Err() != nil || soon.Err() == nil {
 			return nil, err
 		}
-		return func(int) lifecycle.Sight { return lifecycle.Sight{By: management.By, Waits: "it can't be read yet"} }, nil
+		return func(int) lifecycle.Sight {
+			return lifecycle.Sight{By: management.By, Waits: "the agent has not been able to read from the hub yet"}
+		}, nil
 	}
 	unproven := r.unproven(l, have)
 	return func(at int) lifecycle.Sight {
@@ -92,7 +97,8 @@ func (r *adapter) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(
 	}, nil
 }
 
-// inHub returns the hub's copies of a LoadBalancer and of one of its TargetGroups. Either may be nil.
+// hubCopies returns the hub's copies of a LoadBalancer and of one of its TargetGroups. Either may
+// be nil.
 func (r *adapter) inHub(ctx context.Context, of syncer.Key, number int) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup, error) {
 	have, err := r.loadBalancer(ctx, of, r.Hub)
 	if err != nil {

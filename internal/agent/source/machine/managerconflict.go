@@ -18,31 +18,34 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// besideLook is how often a manager in the management cluster is looked for, and what stands still because of it is looked at again.
+// managerPollInterval is how often the agent reads the manager's Lease and requeues paused
+// LoadBalancers.
 const besideLook = 5 * time.Second
 
-// beside looks for a manager in the management cluster. It would follow the same Machines and Clusters, so while one leads there the agent
-// stands still with all that --management is for. One leads as long as its Lease is seen to be renewed, by this clock; of one that was not
-// seen before its own clock says when that was. It is safe for concurrent use.
+// managerDetector detects a Fairlead manager in the management cluster. It would reconcile the same
+// Machines and Clusters, so the agent pauses its --management controllers while one is active.
+//
+// Lease expiry is measured on the local clock, except that the first read trusts the Lease's
+// renewTime. It is safe for concurrent use.
 type beside struct {
-	tenant client.Reader // the API server itself
-	// changed is called when one leads, or leads no more.
+	tenant client.Reader // uncached
+	// changed is called after the first poll and whenever the active manager changes.
 	changed func(context.Context)
 	log     *slog.Logger
 	now     func() time.Time
 
 	mu     sync.Mutex
 	seen   *ack.Liveness
-	leader string // "": none leads
+	leader string // empty if no manager is active
 	looked bool
-	hidden bool // it may not be read, and the log has it
+	hidden bool // a Forbidden error was already logged
 }
 
 func newBeside(tenant client.Reader, log *slog.Logger) *beside {
 	return &beside{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, seen: ack.NewLiveness()}
 }
 
-// Start looks again and again until ctx ends.
+// Start polls the manager's Lease until ctx is done.
 func (b *beside) Start(ctx context.Context) error {
 	for {
 		if b.look(ctx) {
@@ -56,7 +59,8 @@ func (b *beside) Start(ctx context.Context) error {
 	}
 }
 
-// look reads the Lease, and says whether that changed anything. Where it can't be read what was is so still.
+// poll reads the Lease and reports whether the state changed. A transient error keeps the previous
+// state.
 func (b *beside) look(ctx context.Context) (changed bool) {
 	soon, cancel := context.WithTimeout(ctx, besideLook)
 	defer cancel()
@@ -71,11 +75,11 @@ func (b *beside) look(ctx context.Context) (changed bool) {
 		b.leader, b.hidden = "", false
 	case apierrors.IsForbidden(err):
 		if !b.hidden {
-			b.log.Error("whether a manager follows the same Machines can't be told, for its Lease may not be read: apply config/rbac/management", "err", err)
+			b.log.Error("cannot check for a conflicting Fairlead manager because reading its Lease is forbidden; apply config/rbac/management", "err", err)
 		}
 		b.leader, b.hidden = "", true
 	case err != nil:
-		b.log.Debug("whether a manager follows the same Machines can't be read", "err", err)
+		b.log.Debug("failed to check for a conflicting Fairlead manager", "err", err)
 		return false
 	default:
 		b.leader, b.hidden = b.leads(l), false
@@ -83,14 +87,14 @@ func (b *beside) look(ctx context.Context) (changed bool) {
 	b.looked = true
 	switch {
 	case b.leader != "" && was == "":
-		b.log.Error("a manager leads in this management cluster, and would follow the same Machines and Clusters: standing still until it is gone", "manager", b.leader)
+		b.log.Error("pausing reconciliation of Machines and Clusters because a Fairlead manager is active in this management cluster", "manager", b.leader)
 	case b.leader == "" && was != "":
-		b.log.Info("no manager leads in this management cluster any more: going on", "manager", was)
+		b.log.Info("resuming reconciliation because the conflicting Fairlead manager has stopped", "manager", was)
 	}
 	return b.leader != was || !looked
 }
 
-// leads says who does by a Lease; "": nobody.
+// activeLeader returns the holder of l, or "" if the Lease is released or expired.
 func (b *beside) leads(l *coordinationv1.Lease) string {
 	if l.Spec.RenewTime == nil || l.Spec.HolderIdentity == nil || *l.Spec.HolderIdentity == "" {
 		b.seen.Forget(v1alpha1.ManagerLease)
@@ -110,20 +114,21 @@ func (b *beside) leads(l *coordinationv1.Lease) string {
 	return *l.Spec.HolderIdentity
 }
 
-// still is why nothing of the management cluster may be written now; "": it may. known is false where nobody has looked yet.
+// pauseReason returns why writes to the management cluster are paused, or "" if they are not. known
+// is false until the first successful poll.
 func (b *beside) still() (why string, known bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
 	case !b.looked:
-		return "whether a manager leads in this management cluster isn't known yet", false
+		return "the agent has not yet checked for a conflicting Fairlead manager in this management cluster", false
 	case b.leader != "":
-		return fmt.Sprintf("manager %s leads in this management cluster, and would follow the same Machines and Clusters, so that the agent stands still: take the managers out of this cluster; or have it be the hub, and run the agent without --management", b.leader), true
+		return fmt.Sprintf("the agent is paused because Fairlead manager %s is active in this management cluster and reconciles the same Machines and Clusters; remove the manager, or use this cluster as the hub and run the agent without --management", b.leader), true
 	}
 	return "", true
 }
 
-// stands is 1 while a manager leads, as the metric has it.
+// pausedGauge returns 1 while a manager is active, and 0 otherwise.
 func (b *beside) stands() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -133,8 +138,8 @@ func (b *beside) stands() float64 {
 	return 0
 }
 
-// standStill leaves a LoadBalancer, and what the hub has of it, as they are. It says why where that is known. Another hub is given what it
-// lacks all the same, by Resync.
+// reportPaused sets the pause reason, once known, in a LoadBalancer's conditions and changes
+// nothing else. Resync still repopulates a restored hub while the agent is paused.
 func (r *adapter) standStill(ctx context.Context, of types.NamespacedName, why string, known bool) (reconcile.Result, error) {
 	if !known {
 		return reconcile.Result{RequeueAfter: besideLook / 5}, nil
@@ -154,7 +159,7 @@ func (r *adapter) standStill(ctx context.Context, of types.NamespacedName, why s
 	return again, r.say(ctx, l, next)
 }
 
-// Still is why nothing of the management cluster may be written now; "": it may.
+// PauseReason implements Hub.
 func (r *adapter) Still() string {
 	why, _ := r.beside.still()
 	return why

@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// leaseReader answers with one Lease, or an error.
+// leaseReader returns a fixed Lease or error.
 type leaseReader struct {
 	client.Reader
 	lease *coordinationv1.Lease
@@ -37,7 +37,7 @@ func (r *leaseReader) Get(_ context.Context, _ client.ObjectKey, o client.Object
 	return nil
 }
 
-// A manager leads while its Lease is seen to be renewed, whatever its clock says.
+// A manager counts as active while it renews its Lease, regardless of clock skew.
 func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	held := func(by string, at time.Time) *leaseReader {
@@ -46,8 +46,8 @@ func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 	}
 	none := &leaseReader{err: apierrors.NewNotFound(coordinationv1.Resource("leases"), v1alpha1.ManagerLease)}
 	hidden := &leaseReader{err: apierrors.NewForbidden(coordinationv1.Resource("leases"), v1alpha1.ManagerLease, nil)}
-	away := &leaseReader{err: errors.New("away")}
-	early := now.Add(-time.Hour) // by a clock that is behind
+	away := &leaseReader{err: errors.New("unreachable")}
+	early := now.Add(-time.Hour)
 	type step struct {
 		after   time.Duration
 		is      *leaseReader
@@ -56,16 +56,16 @@ func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 	}
 	for name, steps := range map[string][]step{
 		"none":                      {{0, none, false, true}, {besideLook, none, false, false}},
-		"one leads, and goes":       {{0, held("m", now), true, true}, {besideLook, held("m", now.Add(time.Second)), true, false}, {besideLook, none, false, true}},
-		"one gives its Lease back":  {{0, held("m", now), true, true}, {besideLook, held("", now), false, true}},
-		"one dies":                  {{0, held("m", now), true, true}, {ack.Silence - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
-		"one died long ago":         {{0, held("m", early), false, true}, {besideLook, held("m", early), false, false}},
-		"one whose clock is behind": {{0, held("m", early), false, true}, {besideLook, held("m", early.Add(time.Second)), true, true}},
-		"one whose clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {ack.Silence, held("m", now.Add(time.Hour)), false, true}},
-		"it can't be read":          {{0, held("m", now), true, true}, {2 * ack.Silence, away, true, false}, {1, none, false, true}},
-		"it was never read":         {{0, away, true, false}, {1, away, true, false}, {1, none, false, true}},
-		"it may not be read":        {{0, hidden, false, true}, {1, hidden, false, false}},
-		"another one takes it":      {{0, held("m", now), true, true}, {1, held("n", now.Add(time.Second)), true, true}},
+		"Lease deleted":             {{0, held("m", now), true, true}, {besideLook, held("m", now.Add(time.Second)), true, false}, {besideLook, none, false, true}},
+		"Lease released":            {{0, held("m", now), true, true}, {besideLook, held("", now), false, true}},
+		"Lease expires":             {{0, held("m", now), true, true}, {ack.Silence - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
+		"Lease already expired":     {{0, held("m", early), false, true}, {besideLook, held("m", early), false, false}},
+		"manager's clock is behind": {{0, held("m", early), false, true}, {besideLook, held("m", early.Add(time.Second)), true, true}},
+		"manager's clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {ack.Silence, held("m", now.Add(time.Hour)), false, true}},
+		"later read fails":          {{0, held("m", now), true, true}, {2 * ack.Silence, away, true, false}, {1, none, false, true}},
+		"first read fails":          {{0, away, true, false}, {1, away, true, false}, {1, none, false, true}},
+		"read forbidden":            {{0, hidden, false, true}, {1, hidden, false, false}},
+		"leader changes":            {{0, held("m", now), true, true}, {1, held("n", now.Add(time.Second)), true, true}},
 	} {
 		at := now
 		b := newBeside(nil, slog.New(slog.DiscardHandler))
@@ -80,7 +80,7 @@ func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 	}
 }
 
-// While one leads a LoadBalancer says why nothing comes of it, once, and the hub is left alone.
+// While a manager is active, the agent sets the paused condition once and does not contact the hub.
 func TestBesideAManagerNothingIsMirrored(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {
@@ -89,7 +89,7 @@ func TestBesideAManagerNothingIsMirrored(t *testing.T) {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api", Generation: 3}, Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod"}}
 	here := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(l).WithObjects(l).Build()
 	b := newBeside(nil, slog.New(slog.DiscardHandler))
-	r := &adapter{Env: &syncer.Env{Tenant: here, Log: b.log, Metrics: syncer.NewMetrics("mgmt")}, beside: b} // a hub that is asked would be none
+	r := &adapter{Env: &syncer.Env{Tenant: here, Log: b.log, Metrics: syncer.NewMetrics("mgmt")}, beside: b} // any hub access panics on the nil client
 	is := &clusterv1.LoadBalancer{}
 	look := func() *metav1.Condition {
 		t.Helper()
@@ -103,15 +103,15 @@ func TestBesideAManagerNothingIsMirrored(t *testing.T) {
 		return meta.FindStatusCondition(is.Status.Conditions, clusterv1.ConditionMirrored)
 	}
 	if c := look(); c != nil || len(is.Finalizers) > 0 {
-		t.Errorf("before anybody has looked it says %+v", c)
+		t.Errorf("got condition %+v before the first poll, want none", c)
 	}
 	b.looked, b.leader = true, "m"
 	c := look()
 	if c == nil || c.Status != metav1.ConditionFalse || c.Reason != clusterv1.ReasonStandsStill || c.ObservedGeneration != 3 || len(is.Finalizers) > 0 {
-		t.Errorf("it says %+v", c)
+		t.Errorf("got condition %+v, want ReconciliationPaused", c)
 	}
 	version := is.ResourceVersion
 	if look(); is.ResourceVersion != version {
-		t.Error("it is written again")
+		t.Error("unchanged status was written again")
 	}
 }

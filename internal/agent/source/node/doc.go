@@ -1,16 +1,12 @@
-// Package node turns a tenant's Nodes into the targets that all its Services share:
+// Package node converts a tenant's Nodes to the TargetGroups that its Services share. The groups
+// are named nodes-0, nodes-1 and so on, and hold up to 100 targets each. NewSource returns the
+// controllers, which call the pure functions in this package.
 //
-//	Node ── Target ──▶ Target, or why it is none
-//	Targets, Doomed ── Spare ──▶ the same, none draining for ever
-//	Targets, groups in the hub ── Place ──▶ nodes-0, nodes-1, … (at most 100 targets each)
-//	what the Nodes answered ── Checking ──▶ whether kube-proxy's health is asked, or the nodePorts
+// A Node is not a target if it is being deleted, has no address, or has the label
+// node.kubernetes.io/exclude-from-external-load-balancers. As in k8s.io/cloud-provider, the label
+// is ignored if its value parses as false.
 //
-// These functions are pure; NewSource returns the controllers that call them.
-//
-// A Node is no target while it is being deleted, is labelled
-// node.kubernetes.io/exclude-from-external-load-balancers (a value that parses as false counts as
-// no label, as in k8s.io/cloud-provider), or has no address. It drains, open connections live on, with the
-// cluster autoscaler's taint or the annotation loadbalancer.cluster.x-k8s.io/disabled. A cordon
-// changes nothing. A Node that is not Ready stays: health checks judge it, and `ready` says so
-// for outputs that have none.
+// A Node drains if it has the cluster autoscaler's scale-down taint or the annotation
+// loadbalancer.cluster.x-k8s.io/disabled. Cordoning has no effect. A NotReady Node stays a target
+// and is left to health checks. Backends without health checks use the target's ready field.
 package node

@@ -11,21 +11,22 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// TaintFor bounds how long a Node drains for the cluster autoscaler's taint: one that deletes a Node has done it by then, and one
-// that was stopped in between leaves its taint behind.
+// MaxScaleDownDrain limits how long the cluster autoscaler's taint drains a Node. An older taint
+// was probably left behind by an interrupted scale-down.
 const TaintFor = time.Hour
 
-// Doom is the cluster autoscaler's taint on a Node: it is about to delete it. The zero value: it isn't.
+// ScaleDownTaint describes the taint that the cluster autoscaler sets before it deletes a Node. The
+// zero value means no taint.
 type Doom struct {
-	// Since is when the taint was set, as far as that is known.
+	// Since is the estimated time when the taint was set.
 	Since time.Time
-	// Value is the taint's: when it was set, in seconds.
+	// Value is the taint's value, normally a Unix timestamp in seconds.
 	Value string
 }
 
-// Doomed tells whether the cluster autoscaler is about to delete a Node, by its taint, and since when; zero: it isn't, or the Node
-// drains because a person said so. before is what was said of the Node last. The time in the taint's value counts, or when we saw the
-// taint first, whichever is earlier; one with another value than before was set anew.
+// ScaleDownTaintOf returns the scale-down taint of n, given the previous result for that Node. It
+// returns the zero value if n is not tainted or is drained by annotation. Since is the earlier of
+// the taint's timestamp and its first observation. A changed value counts as a new taint.
 func Doomed(n *v1.Node, before Doom, now time.Time) Doom {
 	i := slices.IndexFunc(n.Spec.Taints, func(t v1.Taint) bool { return t.Key == lifecycle.ScaleDownTaint })
 	if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled || i < 0 {
@@ -42,9 +43,10 @@ func Doomed(n *v1.Node, before Doom, now time.Time) Doom {
 	return d
 }
 
-// Spare has targets serve again that drain for the autoscaler alone: those for which that lasts too long, and, where no Node that
-// is ready serves, those that are; where nothing at all would serve, all of them. doomed are those, by the Node's UID. again is
-// when the next one's time is over; 0: never.
+// LimitScaleDownDrain returns a copy of targets in which Nodes that were tainted for longer than
+// MaxScaleDownDrain serve again. If no ready Node would serve, ready tainted Nodes also serve, and
+// if no Node would serve, all tainted Nodes do. scalingDown is keyed by Node UID. requeueAfter is
+// the time until the next taint expires, or 0.
 func Spare(targets []v1alpha1.Target, doomed map[string]Doom, now time.Time) (spared []v1alpha1.Target, again time.Duration) {
 	spared = slices.Clone(targets)
 	for i := range spared {
@@ -69,9 +71,9 @@ func Spare(targets []v1alpha1.Target, doomed map[string]Doom, now time.Time) (sp
 	return spared, again
 }
 
-// SameDoom tells whether Doomed says the same of two states of a Node, whenever it is asked.
+// SameScaleDownTaint reports whether ScaleDownTaintOf treats two versions of a Node the same.
 func SameDoom(a, b *v1.Node) bool {
-	ever := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) // when each time that a taint's value says has passed
+	ever := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) // later than any taint's timestamp
 	x, y := Doomed(a, Doom{}, ever), Doomed(b, Doom{}, ever)
 	return x.Since.Equal(y.Since) && x.Value == y.Value
 }

@@ -21,23 +21,23 @@ func TestDoomed(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		n    *v1.Node
-		seen time.Duration // ago
-		had  string        // the taint's value then
-		want time.Duration // ago; -1: it isn't
+		seen time.Duration // time since the taint was first observed
+		had  string        // previous taint value
+		want time.Duration // age of the taint, or -1 for none
 	}{
 		{"not tainted", worker(), 0, "", -1},
 		{"not tainted any more", worker(), time.Minute, "", -1},
 		{"just seen", worker(tainted("")), 0, "", 0},
 		{"seen before", worker(tainted("")), time.Minute, "", time.Minute},
-		{"it says for how long", worker(tainted(ago(time.Hour))), time.Minute, ago(time.Hour), time.Hour},
-		{"it says less than was seen", worker(tainted(ago(time.Second))), time.Minute, ago(time.Second), time.Minute},
-		{"its clock is ahead", worker(tainted(ago(-time.Hour))), time.Minute, ago(-time.Hour), time.Minute},
-		{"no time", worker(tainted("soon")), time.Minute, "soon", time.Minute},
-		{"no time either", worker(tainted("-5")), time.Minute, "-5", time.Minute},
-		{"set anew", worker(tainted(ago(time.Second))), time.Hour, ago(2 * time.Hour), time.Second},
-		{"set anew by a clock that is ahead", worker(tainted(ago(-time.Hour))), time.Hour, ago(2 * time.Hour), 0},
-		{"set anew without a time", worker(tainted("")), time.Hour, ago(2 * time.Hour), 0},
-		{"a person said so too", worker(tainted(""), func(n *v1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }), time.Minute, "", -1},
+		{"timestamp before first observation", worker(tainted(ago(time.Hour))), time.Minute, ago(time.Hour), time.Hour},
+		{"timestamp after first observation", worker(tainted(ago(time.Second))), time.Minute, ago(time.Second), time.Minute},
+		{"timestamp in the future", worker(tainted(ago(-time.Hour))), time.Minute, ago(-time.Hour), time.Minute},
+		{"invalid timestamp", worker(tainted("soon")), time.Minute, "soon", time.Minute},
+		{"negative timestamp", worker(tainted("-5")), time.Minute, "-5", time.Minute},
+		{"new taint", worker(tainted(ago(time.Second))), time.Hour, ago(2 * time.Hour), time.Second},
+		{"new taint with future timestamp", worker(tainted(ago(-time.Hour))), time.Hour, ago(2 * time.Hour), 0},
+		{"new taint without timestamp", worker(tainted("")), time.Hour, ago(2 * time.Hour), 0},
+		{"also drained by annotation", worker(tainted(""), func(n *v1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }), time.Minute, "", -1},
 	} {
 		before := node.Doom{}
 		if c.seen > 0 {
@@ -54,25 +54,26 @@ func TestSpare(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		name string
-		// targets are s, serving, d, draining by a person's word, or the minutes since the taint is there; ! behind it: not ready.
+		// Each target is s (serving), d (draining) or the age of its taint in minutes. A trailing !
+		// means NotReady.
 		targets, want string
 		again         time.Duration
 	}{
-		{"nobody drains", "s s", "s s", 0},
-		{"one does", "s 10", "s d", 50 * time.Minute},
-		{"for too long", "s 60", "s s", 0},
-		{"one of two for too long", "s 10 90", "s d s", 50 * time.Minute},
-		{"the soonest counts", "s 10 20", "s d d", 40 * time.Minute},
-		{"all of them: they serve on", "10 20", "s s", 40 * time.Minute},
-		{"all, one by a person's word", "d 20", "d s", 40 * time.Minute},
-		{"one left is enough", "60 20", "s d", 40 * time.Minute},
-		{"a person's word holds", "d d", "d d", 0},
-		{"who isn't ready doesn't count", "s! 20", "s s", 40 * time.Minute},
-		{"nor if its time is over", "90! 20", "s s", 40 * time.Minute},
-		{"a ready one does", "s! s 20", "s s d", 40 * time.Minute},
-		{"the ready one serves on", "10! 20", "d s", 40 * time.Minute},
-		{"one serves, nobody is ready", "s! 20!", "s d", 40 * time.Minute},
-		{"all, and nobody is ready", "10! 20!", "s s", 40 * time.Minute},
+		{"no taints", "s s", "s s", 0},
+		{"one taint", "s 10", "s d", 50 * time.Minute},
+		{"expired taint", "s 60", "s s", 0},
+		{"one of two taints expired", "s 10 90", "s d s", 50 * time.Minute},
+		{"requeue at the earliest expiry", "s 10 20", "s d d", 40 * time.Minute},
+		{"all tainted", "10 20", "s s", 40 * time.Minute},
+		{"one tainted, one drained manually", "d 20", "d s", 40 * time.Minute},
+		{"expired taint lets the other Node drain", "60 20", "s d", 40 * time.Minute},
+		{"all drained manually", "d d", "d d", 0},
+		{"serving Node is NotReady", "s! 20", "s s", 40 * time.Minute},
+		{"Node with expired taint is NotReady", "90! 20", "s s", 40 * time.Minute},
+		{"one serving Node is ready", "s! s 20", "s s d", 40 * time.Minute},
+		{"all tainted, one ready", "10! 20", "d s", 40 * time.Minute},
+		{"one serving, none ready", "s! 20!", "s d", 40 * time.Minute},
+		{"all tainted, none ready", "10! 20!", "s s", 40 * time.Minute},
 		{"none", "", "", 0},
 	} {
 		var targets []v1alpha1.Target
@@ -95,7 +96,7 @@ func TestSpare(t *testing.T) {
 			states = append(states, strings.ToLower(string(x.State[:1])))
 		}
 		if strings.Join(states, " ") != c.want || again != c.again {
-			t.Errorf("%s: %q, again in %s", c.name, states, again)
+			t.Errorf("%s: got states %q, requeue after %s", c.name, states, again)
 		}
 	}
 }

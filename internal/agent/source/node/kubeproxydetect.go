@@ -19,25 +19,25 @@ import (
 )
 
 const (
-	// askFor is how long a Node has to answer, and roundFor all of them: the others are silent.
-	askFor   = time.Second
-	roundFor = 10 * time.Second
-	// askAtOnce is how many Nodes are asked at one time.
+	// probeTimeout limits one probe, and probeRoundTimeout limits probing all Nodes.
+	askFor    = time.Second
+	roundFor  = 10 * time.Second
 	askAtOnce = 16
 )
 
-// checking finds out whether the Nodes have a kube-proxy whose health can be asked: where the hub says that none of them passes that
-// check, and, once they are checked otherwise, whether they have one again. One goroutine runs it.
+// kubeProxyDetector probes the Nodes to find out whether they run kube-proxy. It probes while all
+// Nodes fail the kube-proxy health check, and while the TCP fallback is in use. It is not safe for
+// concurrent use.
 type checking struct {
 	*syncer.Env
 	nodes *nodes
-	// ask asks one Node's kube-proxy at an address for its health.
+	// probe queries kube-proxy's health endpoint on one Node.
 	ask func(ctx context.Context, address string) Answer
 
 	decides Checking
 }
 
-// Reconcile asks the Nodes, if there is a question.
+// Reconcile runs a probe round if one is due, and updates the check mode.
 func (r *checking) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
@@ -54,7 +54,7 @@ func (r *checking) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	}
 	other := r.round(ctx, present, groups)
 	if err := ctx.Err(); err != nil {
-		return reconcile.Result{}, fmt.Errorf("asking Nodes for their health: %w", err)
+		return reconcile.Result{}, fmt.Errorf("probing kube-proxy on Nodes: %w", err)
 	}
 	now := time.Now()
 	if next := r.decides.Round(present, other, now); next != present {
@@ -64,7 +64,7 @@ func (r *checking) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	return reconcile.Result{RequeueAfter: r.decides.Wait(now)}, nil
 }
 
-// round asks the Nodes, until what they say is settled, and tells whether that is for the other way.
+// probeAll probes Nodes until the outcome is certain, and reports whether it favors a mode change.
 func (r *checking) round(ctx context.Context, present Way, groups []*v1alpha1.TargetGroup) bool {
 	addresses := Asked(groups, r.nodes.holds)
 	ctx, cancel := context.WithTimeout(ctx, roundFor)
@@ -94,7 +94,7 @@ func (r *checking) round(ctx context.Context, present Way, groups []*v1alpha1.Ta
 	other, settled := Other(present, len(addresses), nil)
 	for a := range said {
 		if settled {
-			continue // of what was under way
+			continue // discard the results of in-flight probes
 		}
 		answers = append(answers, a)
 		if other, settled = Other(present, len(addresses), answers); settled {
@@ -106,15 +106,16 @@ func (r *checking) round(ctx context.Context, present Way, groups []*v1alpha1.Ta
 
 func (r *checking) tell(way Way, at time.Time) {
 	h := syncer.Event{Name: fmt.Sprintf("fairlead-agent.checks.%x", at.UnixNano()), Reason: clusterv1.ReasonAsExpected,
-		Note: "Most nodes' kube-proxies tell their health again: nodes are checked there"}
+		Note: "kube-proxy is healthy on most Nodes, so health checks use kube-proxy again"}
 	if reason := way.Reason(); reason != "" {
-		h.Warning, h.Reason, h.Note = true, v1alpha1.ReasonCheckedByPort, "Nodes are checked otherwise than by kube-proxy's health: "+reason
+		h.Warning, h.Reason, h.Note = true, v1alpha1.ReasonCheckedByPort, "Falling back to TCP health checks: "+reason
 	}
-	r.Log.Warn("nodes are checked otherwise from now on", "by", way, "why", h.Note)
+	r.Log.Warn("changed Node health check mode", "mode", way, "reason", h.Note)
 	r.Emit(h)
 }
 
-// askHealth asks the kube-proxy of the Node at an address for its health, whatever proxy the environment names for HTTP.
+// newHealthProbe returns a function that queries kube-proxy's health endpoint. It ignores
+// HTTP_PROXY.
 func askHealth() func(ctx context.Context, address string) Answer {
 	c := &http.Client{
 		Timeout:       askFor,
@@ -124,7 +125,7 @@ func askHealth() func(ctx context.Context, address string) Answer {
 	return func(ctx context.Context, address string) Answer {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(address, strconv.Itoa(HealthPort))+HealthPath, nil)
 		if err != nil {
-			return Silent // no address that can be asked
+			return Silent // invalid address
 		}
 		res, err := c.Do(req)
 		switch {
@@ -133,7 +134,7 @@ func askHealth() func(ctx context.Context, address string) Answer {
 		case err != nil:
 			return Silent
 		}
-		_ = res.Body.Close() // the status says all
+		_ = res.Body.Close() // only the status code matters
 		if res.StatusCode < http.StatusOK || res.StatusCode >= http.StatusBadRequest {
 			return Sick
 		}
@@ -141,7 +142,7 @@ func askHealth() func(ctx context.Context, address string) Answer {
 	}
 }
 
-// groupsOf are those of Nodes.
+// groupsOf returns the Node TargetGroups in list.
 func groupsOf(list *v1alpha1.TargetGroupList) (groups []*v1alpha1.TargetGroup) {
 	for i := range list.Items {
 		if isGroup(&list.Items[i]) {

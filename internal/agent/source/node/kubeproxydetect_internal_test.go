@@ -21,7 +21,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// asked is a checking over two groups of Nodes, in a bubble's time, whose Nodes answer as the test says.
+// detectorFixture runs a kubeProxyDetector over two Node groups with fake probe results. Use it
+// inside synctest.
 type asked struct {
 	*testing.T
 	*checking
@@ -66,7 +67,7 @@ func newAsked(t *testing.T, state string) *asked {
 	return a
 }
 
-// until reconciles as often as it asks for it, or for so long.
+// until reconciles until done returns true, the timeout passes, or no requeue is requested.
 func (a *asked) until(most time.Duration, done func() bool) (took time.Duration) {
 	a.Helper()
 	began := time.Now()
@@ -78,12 +79,13 @@ func (a *asked) until(most time.Duration, done func() bool) (took time.Duration)
 		if res.RequeueAfter == 0 {
 			break
 		}
-		time.Sleep(res.RequeueAfter) // of the bubble's clock
+		time.Sleep(res.RequeueAfter) // fake clock
 	}
 	return time.Since(began)
 }
 
-// unready has the target of an address say that its Node isn't ready; of none: each.
+// unready marks the target with the given address as not ready. An empty address matches all
+// targets.
 func (a *asked) unready(address string) {
 	a.Helper()
 	list := &v1alpha1.TargetGroupList{}
@@ -112,7 +114,7 @@ func TestNodesAreAskedWhereTheHubFindsAllUnwell(t *testing.T) {
 		a := newAsked(t, "")
 		a.answer = all(Refused)
 		if a.until(time.Hour, func() bool { return false }) > 0 || a.asked.Load() > 0 {
-			t.Errorf("%d were asked", a.asked.Load())
+			t.Errorf("got %d probes, want 0", a.asked.Load())
 		}
 	})
 }
@@ -132,15 +134,15 @@ func TestChecksFollowWhatAllNodesSay(t *testing.T) {
 		given  func(*asked)
 		way    Way
 	}{
-		"all refuse": {all(Refused), none, ByPort},
-		"all are silent: the agent doesn't reach them": {all(Silent), none, ByHealthz},
-		"all are sick":                                        {all(Sick), none, ByHealthz},
-		"one that is ready is silent":                         {but("10.0.1.39", Silent, Refused), none, ByHealthz},
-		"one that isn't ready is silent":                      {but("10.0.1.39", Silent, Refused), func(a *asked) { a.unready("10.0.1.39") }, ByPort},
-		"one whose Node is missing is silent":                 {but("10.0.1.39", Silent, Refused), func(a *asked) { a.nodes.kept = map[string]bool{"n1-39": true} }, ByPort},
-		"none is ready, and one is silent":                    {but("10.0.1.39", Silent, Refused), func(a *asked) { a.unready("") }, ByHealthz},
-		"none is ready, as without a network, and all refuse": {all(Refused), func(a *asked) { a.unready("") }, ByPort},
-		"one is well":                                         {but("10.0.0.20", Well, Refused), none, ByHealthz},
+		"all refuse":                {all(Refused), none, ByPort},
+		"all time out":              {all(Silent), none, ByHealthz},
+		"all unhealthy":             {all(Sick), none, ByHealthz},
+		"a ready Node times out":    {but("10.0.1.39", Silent, Refused), none, ByHealthz},
+		"a NotReady Node times out": {but("10.0.1.39", Silent, Refused), func(a *asked) { a.unready("10.0.1.39") }, ByPort},
+		"a missing Node times out":  {but("10.0.1.39", Silent, Refused), func(a *asked) { a.nodes.kept = map[string]bool{"n1-39": true} }, ByPort},
+		"none ready, one times out": {but("10.0.1.39", Silent, Refused), func(a *asked) { a.unready("") }, ByHealthz},
+		"none ready, all refuse":    {all(Refused), func(a *asked) { a.unready("") }, ByPort},
+		"one healthy":               {but("10.0.0.20", Well, Refused), none, ByHealthz},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,10 +151,10 @@ func TestChecksFollowWhatAllNodesSay(t *testing.T) {
 				c.given(a)
 				took := a.until(10*time.Minute, func() bool { return a.nodes.checkedBy(nil) != ByHealthz })
 				if way := a.nodes.checkedBy(nil); way != c.way || len(a.events) != a.woken || (a.woken == 1) != (c.way == ByPort) {
-					t.Fatalf("%s, woken %d times, %d events", way, a.woken, len(a.events))
+					t.Fatalf("got mode %s, %d enqueues, %d events", way, a.woken, len(a.events))
 				}
 				if c.way == ByPort && took < (Rounds-1)*Pause {
-					t.Errorf("decided in %s", took)
+					t.Errorf("switched too early, after %s", took)
 				}
 			})
 		})
@@ -173,11 +175,11 @@ func TestChecksGoBackWhereMostNodesAreWell(t *testing.T) {
 		for _, answer := range []func(string) Answer{all(Refused), all(Silent), all(Sick), half} {
 			a.answer = answer
 			if a.until(10*time.Minute, func() bool { return a.woken > 1 }); a.woken > 1 {
-				t.Fatal("it went back")
+				t.Fatal("switched back without a healthy majority")
 			}
 		}
 		a.answer = func(address string) Answer {
-			if address == "10.0.1.3" { // that is dead by now
+			if address == "10.0.1.3" { // a dead Node
 				return Silent
 			}
 			return half(address)
@@ -187,12 +189,12 @@ func TestChecksGoBackWhereMostNodesAreWell(t *testing.T) {
 		}
 		reasons := []string{(<-a.events).Reason, (<-a.events).Reason}
 		if !slices.Equal(reasons, []string{v1alpha1.ReasonCheckedByPort, "AsExpected"}) {
-			t.Errorf("it told %q", reasons)
+			t.Errorf("unexpected event reasons %q", reasons)
 		}
 	})
 }
 
-// A kube-proxy that comes and goes costs no more than a change each way in its rounds, and one that comes and goes faster none.
+// A kube-proxy that flaps faster than the confirmation rounds does not change the mode.
 func TestChecksDontFlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAsked(t, "unhealthy")
@@ -209,17 +211,16 @@ func TestChecksDontFlap(t *testing.T) {
 	})
 }
 
-// What the network answers, on real sockets.
 func TestAskHealth(t *testing.T) {
 	ask := askHealth()
-	address := "127.97.31.1" // nobody else's
+	address := "127.97.31.1" // not used by other tests
 	if a := ask(t.Context(), address); a != Refused {
-		t.Errorf("where nobody listens: %d", a)
+		t.Errorf("closed port: got %d, want ConnectionRefused", a)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if a := ask(ctx, address); a != Silent {
-		t.Errorf("without time: %d", a)
+		t.Errorf("canceled context: got %d, want NoResponse", a)
 	}
 	for _, bad := range []string{"no such name.invalid", "256.1.1.1"} {
 		if a := ask(t.Context(), bad); a != Silent {
@@ -233,7 +234,7 @@ func TestAskHealth(t *testing.T) {
 	code := http.StatusOK
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != HealthPath {
-			t.Errorf("asked for %s", r.URL.Path)
+			t.Errorf("unexpected request path %s", r.URL.Path)
 		}
 		w.Header().Set("Location", "http://127.97.31.2:1/")
 		w.WriteHeader(code)
@@ -255,14 +256,13 @@ func TestAskHealth(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a := ask(t.Context(), address); a != Silent {
-		t.Errorf("of one that never answers: %d", a)
+		t.Errorf("hanging server: got %d, want NoResponse", a)
 	}
 	if err := mute.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A target that is held is known as such by the round that holds it.
 func TestARoundKnowsWhatIsHeld(t *testing.T) {
 	env, _ := newEnv(interceptor.NewClient(newAsked(t, "").hub, interceptor.Funcs{
 		Apply: func(context.Context, client.WithWatch, runtime.ApplyConfiguration, ...client.ApplyOption) error {
@@ -275,6 +275,6 @@ func TestARoundKnowsWhatIsHeld(t *testing.T) {
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}}},
 	}}}
 	if _, err := n.apply(t.Context(), list); err != nil || !n.holds("u1") || n.holds("u2") {
-		t.Errorf("%v, held: %t, %t", err, n.holds("u1"), n.holds("u2"))
+		t.Errorf("got error %v, retained %t, %t; want nil, true, false", err, n.holds("u1"), n.holds("u2"))
 	}
 }

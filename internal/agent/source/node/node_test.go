@@ -76,8 +76,8 @@ func TestTarget(t *testing.T) {
 	}
 }
 
-// TestPlacementIsStable: whatever nodes come and go, no target moves while it stays, none is lost or
-// there twice, no group is too large, and group 0 is there.
+// As Nodes are added and removed, targets never move between groups, none is lost, no group exceeds
+// the limit, and group 0 always exists.
 func TestPlacementIsStable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		have := map[int][]v1alpha1.Target{}

@@ -13,16 +13,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// wellness tells once, whatever the number of Services, that no Node passes its check, and that one does again: all
-// Services share the Nodes. One goroutine runs it.
+// healthReporter emits one cluster-wide event when all Nodes fail their health check, and another
+// when a Node recovers. It is not safe for concurrent use.
 type wellness struct {
 	*syncer.Env
 
-	began time.Time // since when we have seen it; zero: one may pass
-	told  string    // the event that tells it; empty: none yet
+	began time.Time // zero unless all Nodes are failing
+	told  string    // name of the warning event, once emitted
 }
 
-// Reconcile looks at all groups of Nodes.
+// Reconcile evaluates the health of all Node TargetGroups.
 func (r *wellness) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
@@ -30,13 +30,13 @@ func (r *wellness) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	}
 	groups := groupsOf(list)
 	if WayOf(groups) == ByPort {
-		// A port that is refused may be that of one Service without Pods.
-		r.over("Nodes are checked otherwise (" + v1alpha1.ReasonCheckedByPort + "): that none passes kube-proxy's check says nothing any more")
+		// A failing node port may only mean that one Service has no Pods.
+		r.over("The earlier warning about unhealthy Nodes no longer applies because health checks now use node ports instead of kube-proxy (" + v1alpha1.ReasonCheckedByPort + ")")
 		return reconcile.Result{}, nil
 	}
 	why, since := Unwell(groups)
 	if why == "" {
-		r.over("A node passes its health check again: Services are answered")
+		r.over("At least one Node passes its load balancer health check again")
 		return reconcile.Result{}, nil
 	}
 	if r.began.IsZero() {
@@ -45,16 +45,17 @@ func (r *wellness) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	if lasts := time.Since(r.began); lasts < syncer.ReportDelay {
 		return reconcile.Result{RequeueAfter: syncer.ReportDelay - lasts}, nil
 	}
-	// Named after when it began, so that the next agent doesn't repeat it.
+	// Derive the event name from the start of the failure, so that a restart does not repeat the
+	// event.
 	if name := "fairlead-agent.unhealthy." + strconv.FormatInt(since.Unix(), 16); r.told == "" {
 		r.told = name
 		r.Emit(syncer.Event{Name: name, Warning: true, Reason: v1alpha1.ReasonMembersUnhealthy,
-			Note: why + ", so that no Service of type LoadBalancer may be answered: see to the nodes, or ask the hub's operator whether the proxies reach them"})
+			Note: why + ", so Services of type LoadBalancer may be unreachable; check kube-proxy on the Nodes, or ask the platform team whether the load balancer can reach them"})
 	}
 	return reconcile.Result{}, nil
 }
 
-// over tells that what was told is so no more, if it was told.
+// resolve resets the state, and emits a recovery event if a warning was emitted.
 func (r *wellness) over(note string) {
 	if r.told != "" {
 		r.Emit(syncer.Event{Name: r.told + ".over", Reason: clusterv1.ReasonAsExpected, Note: note})

@@ -16,7 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// The next agent tells what lasts under the name that the one before had for it, so that it is not told again.
+// A restarted agent uses the same event name for an ongoing failure, so the event is not
+// duplicated.
 func TestWhatLastsHasOneNameForAllAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scheme := runtime.NewScheme()
@@ -34,9 +35,9 @@ func TestWhatLastsHasOneNameForAllAgents(t *testing.T) {
 			r := &wellness{Env: env}
 			first, err := r.Reconcile(t.Context(), reconcile.Request{})
 			if err != nil || first.RequeueAfter != syncer.ReportDelay || len(emitted) > 0 {
-				t.Fatalf("at once: %+v, %v, %d events", first, err, len(emitted))
+				t.Fatalf("first reconcile: got %+v, %v, %d events; want only a requeue", first, err, len(emitted))
 			}
-			time.Sleep(first.RequeueAfter) // of the bubble's clock
+			time.Sleep(first.RequeueAfter) // fake clock
 			for range 2 {
 				if _, err := r.Reconcile(t.Context(), reconcile.Request{}); err != nil {
 					t.Fatal(err)
@@ -48,12 +49,12 @@ func TestWhatLastsHasOneNameForAllAgents(t *testing.T) {
 			names = append(names, (<-emitted).Name)
 		}
 		if names[0] != names[1] {
-			t.Errorf("told as %q", names)
+			t.Errorf("got event names %q, want equal names", names)
 		}
 	})
 }
 
-// What was told of Nodes that all fail is over when they are checked otherwise: under the name that it was told by.
+// Falling back to TCP checks resolves the warning about unhealthy Nodes.
 func TestWhatLastsIsOverWhenNodesAreCheckedAtTheirPorts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scheme := runtime.NewScheme()
@@ -73,7 +74,7 @@ func TestWhatLastsIsOverWhenNodesAreCheckedAtTheirPorts(t *testing.T) {
 			}
 		}
 		look(0)
-		time.Sleep(syncer.ReportDelay) // of the bubble's clock
+		time.Sleep(syncer.ReportDelay) // fake clock
 		look(1)
 		if err := hub.Get(t.Context(), client.ObjectKeyFromObject(g), g); err != nil {
 			t.Fatal(err)
@@ -85,10 +86,10 @@ func TestWhatLastsIsOverWhenNodesAreCheckedAtTheirPorts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !healthChanged(groupEvent{Type: syncer.Updated, Old: was, Object: g}) {
-			t.Error("that it is checked otherwise wakes nobody")
+			t.Error("a check mode change does not trigger a reconcile")
 		}
 		look(2)
-		look(2) // once
+		look(2) // the event is not repeated
 		began, over := <-emitted, <-emitted
 		if over.Name != began.Name+".over" || over.Reason != clusterv1.ReasonAsExpected || !strings.Contains(over.Note, v1alpha1.ReasonCheckedByPort) {
 			t.Errorf("after %s: %+v", began.Name, over)

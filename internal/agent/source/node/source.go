@@ -16,10 +16,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// nodesKey is the one key of the nodes' queue: what changes while one write runs is in the next.
+// nodesKey is the only key in the work queue, so changes that arrive during a write are batched.
 var nodesKey = syncer.Key{Name: v1alpha1.TargetsNodes}
 
-// nodes keeps the TargetGroups of the tenant's Nodes. It is safe for concurrent use.
+// nodes reconciles the TargetGroups of the tenant's Nodes. It is safe for concurrent use.
 type nodes struct {
 	*syncer.Env
 	writer  *syncer.Writer
@@ -27,13 +27,13 @@ type nodes struct {
 	gone    syncer.Deletions[string] // by UID
 
 	mu sync.Mutex // guards the fields below, and serializes writes
-	// doomed are the Nodes that the cluster autoscaler is about to delete, by UID.
+	// scalingDown holds the Nodes that the cluster autoscaler is about to delete, by UID.
 	doomed map[string]Doom
-	// way is how Nodes are checked; empty: as the groups say that are there.
+	// mode is the health check mode. It is empty until it is read from the existing TargetGroups.
 	way Way
-	// kept are the UIDs of targets that are held.
+	// retained holds the UIDs of targets that are kept although their Nodes are missing.
 	kept map[string]bool
-	// wake has a round begin.
+	// enqueue triggers a reconcile.
 	wake func()
 }
 
@@ -68,19 +68,20 @@ func (r *nodes) Controllers() []syncer.Controller {
 			}),
 			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
 		}},
-		{Name: "wellness", Reconciler: &wellness{Env: r.Env}, Workers: 1, Watches: health},
-		{Name: "checking", Reconciler: &checking{Env: r.Env, nodes: r, ask: askHealth()}, Workers: 1, Watches: health},
+		{Name: "node-health", Reconciler: &wellness{Env: r.Env}, Workers: 1, Watches: health},
+		{Name: "kube-proxy-detection", Reconciler: &checking{Env: r.Env, nodes: r, ask: askHealth()}, Workers: 1, Watches: health},
 	}
 }
 
-// checkedBy is how Nodes are checked, if these are their groups.
+// checkMode returns the health check mode. The first call reads it from groups, so that it survives
+// a restart.
 func (r *nodes) checkedBy(groups []*v1alpha1.TargetGroup) Way {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.wayFrom(groups)
 }
 
-// wayFrom takes from the groups what an agent before this one decided. r.mu is held.
+// checkModeLocked is like checkMode, but the caller must hold r.mu.
 func (r *nodes) wayFrom(groups []*v1alpha1.TargetGroup) Way {
 	if r.way == "" {
 		r.way = WayOf(groups)
@@ -88,7 +89,7 @@ func (r *nodes) wayFrom(groups []*v1alpha1.TargetGroup) Way {
 	return r.way
 }
 
-// checkBy has the groups say another way.
+// setCheckMode changes the health check mode and triggers an update of the TargetGroups.
 func (r *nodes) checkBy(way Way) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,14 +97,14 @@ func (r *nodes) checkBy(way Way) {
 	r.wake()
 }
 
-// holds tells whether the target of a UID is held, though its Node is missing.
+// isRetained reports whether a target is kept although its Node is missing.
 func (r *nodes) holds(uid string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.kept[uid]
 }
 
-// Reconcile writes the groups that differ.
+// Reconcile updates the TargetGroups to match the Nodes.
 func (r *nodes) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 	defer cancel()
@@ -139,7 +140,7 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 			have[index] = g.Spec.Targets
 		}
 	}
-	// What was written and isn't in the cache yet counts.
+	// Include writes that have not reached the cache yet.
 	var again time.Duration
 	for index := range indices(have, len(targets)) {
 		if last, wait := syncer.Pending(r.writer, GroupName(index), groups[index]); last != nil {
@@ -174,10 +175,10 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	return r.writer.Apply(ctx, set)
 }
 
-// indices are those of the groups that are there, and of all that a write may be on its way to.
+// indices returns the indices of existing groups and of groups that may have a pending write.
 func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 	out := map[int]struct{}{}
-	for index := range targets/2 + 1 { // more groups than that were never filled
+	for index := range targets/2 + 1 { // a generous upper bound on the number of groups
 		out[index] = struct{}{}
 	}
 	for index := range have {
@@ -186,7 +187,8 @@ func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 	return out
 }
 
-// targets are those of all Nodes; again says when one has drained for long enough. r.mu is held.
+// targets converts Nodes to targets, and returns the time until the next scale-down taint expires.
+// The caller must hold r.mu.
 func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, again time.Duration) {
 	now := time.Now()
 	doomed := map[string]Doom{}
@@ -194,7 +196,7 @@ func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, again time
 		n := &all.Items[i]
 		t, why := Target(n)
 		if why != "" {
-			r.Log.Debug("node is no target", "node", n.Name, "why", why)
+			r.Log.Debug("excluding Node from load balancing", "node", n.Name, "reason", why)
 			continue
 		}
 		if d := Doomed(n, r.doomed[t.UID], now); d != (Doom{}) {
@@ -206,14 +208,15 @@ func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, again time
 	return Spare(targets, doomed, now)
 }
 
-// held are the targets that stay though their Nodes are missing; until, on the first group, says how long.
+// retainTargets returns the targets to keep although their Nodes are missing, and the annotation
+// that stores the deadline on the first group.
 func (r *nodes) held(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (held []v1alpha1.Target, annotations map[string]string, again time.Duration) {
 	m := Missing{Nodes: all.Items, Deleted: r.gone.Has, Now: time.Now()}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		m.Have = append(m.Have, have[index]...)
 	}
 	if first != nil {
-		// What is no time holds nothing yet.
+		// A missing or invalid deadline means that retention has not started.
 		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationHeldUntil])
 	}
 	held, until := Held(m)
@@ -222,15 +225,15 @@ func (r *nodes) held(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup
 	}
 	text := until.UTC().Format(time.RFC3339)
 	if m.Until.IsZero() {
-		r.Log.Warn("targets held, for most nodes are missing and nobody was seen to delete them", "nodes", len(held), "until", text)
+		r.Log.Warn("retaining targets because most Nodes disappeared without an observed deletion", "nodes", len(held), "until", text)
 		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
-			Note: fmt.Sprintf("%d nodes are missing and nobody was seen to delete them, more than half of all: they stay targets until %s, or until they are back. To give them up earlier, have the hub's operator write an earlier time to the annotation %s of TargetGroup %s",
+			Note: fmt.Sprintf("Most Nodes (%d) disappeared without an observed deletion, for example after a restore. They remain load balancer targets until %s. To remove them sooner, ask the platform team to set an earlier time in annotation %s of TargetGroup %s in the hub",
 				len(held), text, v1alpha1.AnnotationHeldUntil, GroupName(0))})
 	}
 	return held, map[string]string{v1alpha1.AnnotationHeldUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
 }
 
-// sameTarget tells whether a Node's change changes nothing here: heartbeats.
+// sameTarget reports whether two versions of a Node produce the same target, as after a heartbeat.
 func sameTarget(a, b *v1.Node) bool {
 	x, whyX := Target(a)
 	y, whyY := Target(b)

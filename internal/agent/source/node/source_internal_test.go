@@ -24,16 +24,18 @@ func newEnv(hub client.Client) (*syncer.Env, chan syncer.Event) {
 	}, events
 }
 
-// Anybody who may write in the namespace may name a group so.
+// Anyone with write access to the namespace can create a group with a huge index, so the work must
+// not grow with it.
 func TestAGroupOfAnAbsurdIndexCostsNothing(t *testing.T) {
 	have := map[int][]v1alpha1.Target{0: nil, 2_000_000_000: nil}
 	got := slices.Sorted(maps.Keys(indices(have, 6)))
 	if !slices.Equal(got, []int{0, 1, 2, 3, 2_000_000_000}) {
-		t.Errorf("looks at groups %v", got)
+		t.Errorf("unexpected indices %v", got)
 	}
 }
 
-// Why, and since when, a Node drains decides until when: a change of that alone has a round begin too.
+// The cause and start of a drain determine when it ends, so changing either must trigger a
+// reconcile.
 func TestAChangeOfWhyANodeDrainsIsOne(t *testing.T) {
 	at := func(disabled bool, taints ...v1.Taint) *v1.Node {
 		n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: map[string]string{}}, Spec: v1.NodeSpec{Taints: taints}}
@@ -51,15 +53,15 @@ func TestAChangeOfWhyANodeDrainsIsOne(t *testing.T) {
 	}{
 		{"nothing", at(false, doomed("1700000000")), at(false, doomed("1700000000")), true},
 		{"another taint", at(false), at(false, v1.Taint{Key: "k"}), true},
-		{"the taint comes", at(false), at(false, doomed("")), false},
-		{"the taint comes beside a person's word", at(true), at(true, doomed("")), true},
-		{"a person's word goes, the taint stays", at(true, doomed("")), at(false, doomed("")), false},
-		{"a person's word goes as the taint comes", at(true), at(false, doomed("")), false},
-		{"its time", at(false, doomed("1700000000")), at(false, doomed("1700000001")), false},
-		{"it says a time now", at(false, doomed("soon")), at(false, doomed("1700000000")), false},
+		{"taint added", at(false), at(false, doomed("")), false},
+		{"taint added to a disabled Node", at(true), at(true, doomed("")), true},
+		{"annotation removed from a tainted Node", at(true, doomed("")), at(false, doomed("")), false},
+		{"annotation replaced by taint", at(true), at(false, doomed("")), false},
+		{"timestamp changed", at(false, doomed("1700000000")), at(false, doomed("1700000001")), false},
+		{"timestamp becomes valid", at(false, doomed("soon")), at(false, doomed("1700000000")), false},
 	} {
 		if sameTarget(c.a, c.b) != c.same || sameTarget(c.b, c.a) != c.same {
-			t.Errorf("%s: the same: %t", c.name, !c.same)
+			t.Errorf("%s: got sameTarget = %t", c.name, !c.same)
 		}
 	}
 }
@@ -82,6 +84,6 @@ func TestNodesAreKeptSlim(t *testing.T) {
 		t.Errorf("%+v", n)
 	}
 	if !sameTarget(before, n) {
-		t.Error("the target is another one")
+		t.Error("Trim changed the Node's target")
 	}
 }

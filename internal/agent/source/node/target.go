@@ -12,17 +12,17 @@ import (
 
 const maxZone = 63
 
-// Target turns a Node into a target; why says why it is none.
+// Target converts a Node to a target. If the Node is not eligible, it returns the reason instead.
 func Target(n *v1.Node) (t v1alpha1.Target, why string) {
 	switch {
 	case n.DeletionTimestamp != nil:
-		return t, "it is being deleted"
+		return t, "the Node is being deleted"
 	case lifecycle.Excluded(n.Labels):
-		return t, "it is labelled " + v1.LabelNodeExcludeBalancers
+		return t, "the Node has the label " + v1.LabelNodeExcludeBalancers
 	}
 	addresses := addresses(n)
 	if len(addresses) == 0 {
-		return t, "it has no address yet"
+		return t, "the Node has no IP address yet"
 	}
 	ready := ready(n)
 	t = v1alpha1.Target{Name: n.Name, UID: string(n.UID), Addresses: addresses, Ready: &ready, State: v1alpha1.TargetServing}
@@ -48,7 +48,7 @@ func ready(n *v1.Node) bool {
 	})
 }
 
-// addresses are the first of each family, internal before external, in the Node's own order of families.
+// addresses returns the Node's first address of each IP family, preferring internal addresses.
 func addresses(n *v1.Node) []string {
 	var out []string
 	var has4, has6 bool

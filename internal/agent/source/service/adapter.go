@@ -30,9 +30,9 @@ type adapter struct {
 	// burst defers writes to Services while many LoadBalancers are being written.
 	burst       *throttle.Deferrer[syncer.Key]
 	patches     syncer.Expectations[syncer.Key, struct{}]
-	waiting     syncer.Timers // for an address
+	waiting     syncer.Timers // time spent waiting for an address
 	propagation *propagation
-	// emptied holds the keys of Services whose external address was observed being removed.
+	// addressRemoved holds the keys of Services whose external address was observed being removed.
 	emptied sync.Map
 }
 
@@ -82,7 +82,7 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 	return e.Type == syncer.Deleted
 }
 
-// Prepare waits for the cache to show the last patch, and for a terminating LoadBalancer to go.
+// Prepare waits until the cache reflects the last patch and any terminating LoadBalancer is gone.
 func (r *adapter) Prepare(_ context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if _, wait, ok := r.patches.Pending(Key(s), s); ok {
 		return wait, nil
@@ -115,7 +115,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	if l != nil && !MadeFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
 			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameTaken, Refuses: true,
-				Message: fmt.Sprintf("the hub has a LoadBalancer %s that was not made from this Service: rename the Service, or ask the hub's operator", l.Name)}})
+				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the platform team", l.Name)}})
 		}, nil
 	}
 	want, err := r.want(ctx, s, l)
@@ -130,11 +130,11 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 			return 0, nil // the hub's status is about an address that is no longer requested
 		case p != nil:
 			if res.DependencyFailed {
-				// These describe the TargetGroup that was not written, and would hide the failure.
+				// Drop problems about the unwritten TargetGroup, because they would hide the write error.
 				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool { return p.Reason == ReasonNoBackend || p.Reason == ReasonBackendMissing })
 			}
 			if p.Reason == ReasonNameTaken {
-				p.Message += ", which was not made from this Service: rename the Service, or delete that one"
+				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the platform team (%s)", Name(Key(s)), p.Message)
 			}
 			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Refuses: true, Outside: p.Reason != clusterv1.ReasonInvalid})
 		case res.RequeueAfter == 0:
@@ -187,11 +187,11 @@ func (r *adapter) Forget(key syncer.Key) {
 
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: ReasonServicesMissing,
-		Note: fmt.Sprintf("Service %s, and perhaps others, are missing and nobody was seen to delete them: what they had is served on until %s. The Tenant's condition Ready in the hub names all. "+
-			"Create a Service again to keep what it had; create and delete it to give that up at once", key, until.UTC().Format(time.RFC3339))}
+		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example after a restore. Their load balancers are kept until %s; the platform team can list them. "+
+			"Recreate a Service to keep its address, or recreate and delete it to release the address now", key, until.UTC().Format(time.RFC3339))}
 }
 
-// want is what a Service wants of the hub, which has l.
+// desiredState returns the desired hub state for s. l is the existing LoadBalancer, or nil.
 func (r *adapter) want(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (Wanted, error) {
 	asked, _ := r.filter.Class(s)
 	targetType, problems := TargetType(s, r.Defaults.TargetType(), l)
@@ -212,7 +212,8 @@ func (r *adapter) want(ctx context.Context, s *v1.Service, l *clusterv1.LoadBala
 	return want, nil
 }
 
-// propagated ends the measurement of what the user did, where the hub was told all of it and says what became of it.
+// finishPropagation records the propagation latency if the change was programmed, and discards the
+// measurement if it failed.
 func (r *adapter) propagated(s *v1.Service, v Verdict) {
 	switch v.Status {
 	case metav1.ConditionTrue:
@@ -222,8 +223,8 @@ func (r *adapter) propagated(s *v1.Service, v Verdict) {
 	}
 }
 
-// report writes the Service's status where it differs, and an event where the condition does. again
-// says when to look again at a Service that waits.
+// report updates the Service's status, and emits an event if the condition changed. It returns a
+// requeue delay while the Service is pending.
 func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, problems []Problem) (again time.Duration, err error) {
 	key, at := Key(s), r.filter.Place(s)
 	shown := Shown(s, at)
@@ -249,19 +250,19 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 	if len(ingress) > 0 {
 		if waited, ok := r.waiting.Stop(key); ok {
 			r.Metrics.Publish.Observe(waited.Seconds())
-			r.Log.Info("published", "service", key, "address", ingress[0].IP+ingress[0].Hostname)
+			r.Log.Info("published Service address", "service", key, "address", ingress[0].IP+ingress[0].Hostname)
 		}
 	}
 	if said && !v.Quiet {
 		r.emit(s, v)
 		if !v.Good() {
-			r.Log.Info("not served as it stands", "service", key, "reason", v.Reason, "message", v.Message)
+			r.Log.Info("load balancer for Service is degraded or not ready", "service", key, "reason", v.Reason, "message", v.Message)
 		}
 	}
 	return again, nil
 }
 
-// nextCondition is the condition that says v, nil if it says so already.
+// nextCondition returns the condition for v, or nil and false if the Service needs no update.
 func nextCondition(s *v1.Service, v Verdict) (*metav1.Condition, bool) {
 	if v == (Verdict{}) {
 		return nil, false
@@ -278,14 +279,14 @@ func nextCondition(s *v1.Service, v Verdict) (*metav1.Condition, bool) {
 	return &next, true
 }
 
-// emit queues the event that tells a verdict.
+// emit queues an event on the Service that describes v.
 func (r *adapter) emit(s *v1.Service, v Verdict) {
 	h := syncer.Event{
 		About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
 		Warning: !v.Good(), Reason: v.Reason, Note: v.Message,
 	}
 	if v.Reason == clusterv1.ReasonProgrammed && v.Message == "" {
-		h.Note = "Served"
+		h.Note = "Load balancer is ready"
 	}
 	r.Emit(h)
 }

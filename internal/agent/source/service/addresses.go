@@ -12,24 +12,24 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// othersAddresses are the annotations in which Services name addresses to other load balancers: MetalLB, kube-vip, Cilium. A
-// Service that comes from there keeps what it asks for. What we serve already moves by none of them: nobody need have had us
-// in mind who wrote it.
+// foreignAddressAnnotations are the annotations that request addresses from MetalLB, kube-vip and
+// Cilium. Honoring them lets a migrated Service keep its address. They never change the address of
+// a Service that Fairlead already serves, because they may not be meant for Fairlead.
 var othersAddresses = []string{
 	"metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs", "kube-vip.io/loadbalancerIPs",
 	"lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips",
 }
 
-// addresses: what the Service names, to us or to others. If it names none, a LoadBalancer that is new to the hub gets the
-// address that the Service still shows, as a wish: clients may know it. The wish
-// stays in the spec while it holds, and goes when the hub can't grant it.
+// setAddresses sets the addresses that the Service requests. If it requests none, a new
+// LoadBalancer requests the Service's published address, which clients may still use. That implicit
+// request is dropped if the hub rejects it.
 func (w *Wanted) addresses(s *v1.Service, at Place, existing *clusterv1.LoadBalancer) {
 	named, field := named(s, at, moves(s, at, existing))
 	for _, text := range named {
 		a, err := netip.ParseAddr(text)
 		if err != nil || a.Zone() != "" || a.IsUnspecified() {
 			w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid,
-				Message: fmt.Sprintf("%q is no address that a host can have, and not wanted therefore: write one such as 192.0.2.7", text)})
+				Message: fmt.Sprintf("%q is not a valid host IP address and was ignored; use an address such as 192.0.2.7", text)})
 			continue
 		}
 		w.Spec.Addresses = append(w.Spec.Addresses, a.Unmap().String())
@@ -48,8 +48,9 @@ func (w *Wanted) addresses(s *v1.Service, at Place, existing *clusterv1.LoadBala
 	}
 }
 
-// named are the addresses that a Service names, and in which field: the first that names any. Of others' annotations those
-// count that don't move it, and none where another load balancer serves it: they are that one's.
+// requestedAddresses returns the addresses that s requests and the field that they come from.
+// Annotations of other implementations are ignored if they would change the current address, or if
+// another load balancer also serves s.
 func named(s *v1.Service, at Place, moves func(address string) bool) (addresses []string, field string) {
 	if addresses = list(s.Annotations[v1alpha1.AnnotationAddresses]); len(addresses) > 0 {
 		return addresses, "metadata.annotations[" + v1alpha1.AnnotationAddresses + "]"
@@ -65,8 +66,9 @@ func named(s *v1.Service, at Place, moves func(address string) bool) (addresses 
 	return list(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
 }
 
-// moves returns what tells whether an address that somebody else was asked for would move a Service that we serve: one that its
-// LoadBalancer doesn't want, or, where the hub lost that, one that it doesn't show.
+// changesAddress returns a function that reports whether requesting an address would change the
+// address of an already served Service. It compares with the LoadBalancer's spec, or with the
+// published addresses if the LoadBalancer is missing.
 func moves(s *v1.Service, at Place, existing *clusterv1.LoadBalancer) func(address string) bool {
 	var served []string
 	switch {
@@ -85,7 +87,7 @@ func moves(s *v1.Service, at Place, existing *clusterv1.LoadBalancer) func(addre
 	}
 }
 
-// asks tells whether an address is of a family that is asked for.
+// hasFamily reports whether a belongs to a requested IP family.
 func (w *Wanted) asks(a netip.Addr) bool {
 	family := clusterv1.IPv6
 	if a.Unmap().Is4() {
@@ -94,12 +96,13 @@ func (w *Wanted) asks(a netip.Addr) bool {
 	return len(w.Spec.IPFamilies) == 0 || slices.Contains(w.Spec.IPFamilies, family)
 }
 
-// WishDropped tells whether want leaves out an address that existing wants and can't have.
+// AddressRequestDropped reports whether want withdraws an address request that the hub rejected.
 func WishDropped(want Wanted, existing *clusterv1.LoadBalancer) bool {
 	return existing != nil && len(want.Spec.Addresses) == 0 && len(existing.Spec.Addresses) > 0 && WishRefused(existing)
 }
 
-// WishRefused tells whether the hub can't grant a wish: no address at all, or none of one family.
+// AddressRequestRejected reports whether the hub cannot allocate at least one address that l
+// requests.
 func WishRefused(l *clusterv1.LoadBalancer) bool {
 	refused := func(kind string, status metav1.ConditionStatus) bool {
 		c := meta.FindStatusCondition(l.Status.Conditions, kind)

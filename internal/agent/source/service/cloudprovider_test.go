@@ -27,19 +27,20 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// done is what became of a Service: what a cloud's load balancer, or our LoadBalancer, would have.
+// controllerResult summarizes how a controller handled a Service.
 type done struct {
 	action service.Action
-	ports  string // protocol/port:nodePort, of those that are served
-	ip     string // that is wanted
+	ports  string // served ports as protocol/port:nodePort
+	ip     string // requested address
 }
 
-// exposedAndHeld is a Service of type NodePort as an agent serves it.
+// claimedNodePort returns an exposed NodePort Service with the agent's finalizer and annotation.
 func exposedAndHeld() *v1.Service {
 	return web(exposed("true"), held, annotated(v1alpha1.AnnotationLoadBalancer, "web-x"))
 }
 
-// theirs is what Kubernetes' own service controller does about Services and Nodes, with a cloud that does what it is told.
+// runCloudController runs the upstream service controller with a fake cloud. It returns the result
+// per Service and the Nodes that get traffic.
 func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[string]done, hosts []string) {
 	t.Helper()
 	did = map[string]done{}
@@ -65,7 +66,7 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 			defer close(stopped)
 			c.Run(ctx, 1, controllersmetrics.NewControllerManagerMetrics("test"))
 		}()
-		time.Sleep(time.Second) // on the bubble's clock, which passes as soon as there is nothing else to do
+		time.Sleep(time.Second) // fake clock
 		synctest.Wait()
 		for _, s := range services {
 			now, err := api.CoreV1().Services(s.Namespace).Get(ctx, s.Name, metav1.GetOptions{})
@@ -73,7 +74,7 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 				t.Fatal(err)
 			}
 			if slices.Contains(s.Finalizers, service.OwnFinalizer) && !slices.Contains(now.Finalizers, service.OwnFinalizer) {
-				t.Errorf("%s lost our finalizer there", s.Name)
+				t.Errorf("the cloud controller removed the agent's finalizer from %s", s.Name)
 			}
 			d := done{action: service.Ignore}
 			if service.Finalized(s) && !service.Finalized(now) {
@@ -91,7 +92,7 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 					hosts = append(hosts, h.Name)
 				}
 				if !service.Finalized(now) {
-					t.Errorf("%s is served there without a finalizer", s.Name)
+					t.Errorf("the cloud controller serves %s without a finalizer", s.Name)
 				}
 			}
 			did[s.Name] = d
@@ -104,7 +105,8 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 	return did, hosts
 }
 
-// ours is what the agent does about a Service: as the one for Services without class, or beside theirs, to which it leaves them.
+// agentResult returns how the agent handles s. If withCloud is true, it leaves Services without a
+// class to the cloud controller.
 func ours(s *v1.Service, beside bool) done {
 	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: !beside}
 	d := done{action: service.Decide(filter, s, nil)}
@@ -139,8 +141,8 @@ func nodeOf(name string, change ...func(*v1.Node)) *v1.Node {
 	return n
 }
 
-// The service controller of k8s.io/cloud-provider is the yardstick: on the same Services we do the same, but where a line says
-// why not.
+// The agent must treat Services like the k8s.io/cloud-provider controller does, unless a case gives
+// a reason to differ.
 func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
 	gone := func(s *v1.Service) {
@@ -155,17 +157,17 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 		{"plain", web(), ""},
 		{"cluster ip", web(clusterIP), ""},
 		{"node port", web(func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeNodePort }), ""},
-		{"node port, exposed", web(exposed("true")), "the annotation is Fairlead's own"},
-		{"node port, exposed and held", exposedAndHeld(), "the annotation is Fairlead's own"},
-		{"node port, exposed and held by the shared finalizer", web(exposed("true"), finalized), "they take their finalizer off, which is why ours is another there"},
+		{"node port, exposed", web(exposed("true")), "the annotation is specific to Fairlead"},
+		{"node port, exposed and held", exposedAndHeld(), "the annotation is specific to Fairlead"},
+		{"node port, exposed and held by the shared finalizer", web(exposed("true"), finalized), "the cloud controller removes the shared finalizer from NodePort Services"},
 		{"external name", web(func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeExternalName }), ""},
 		{"another class", web(classed("example.com/lb")), ""},
-		{"our class", web(classed("fairlead.dev/edge")), "a class names its controller, and that is us"},
+		{"our class", web(classed("fairlead.dev/edge")), "the class selects Fairlead"},
 		{"our prefix alone", web(classed("fairlead.dev/")), ""},
 		{"deleting, served", web(finalized, mark, gone), ""},
 		{"type changed", web(finalized, mark, clusterIP), ""},
-		{"type changed, another's", web(finalized, clusterIP), "without our mark the finalizer may be another controller's"},
-		{"ours, and then another class's", web(finalized, mark, classed("example.com/lb")), "what carries our mark we let go"},
+		{"type changed, another's", web(finalized, clusterIP), "without the owner annotation, the finalizer may belong to another controller"},
+		{"changed to a foreign class", web(finalized, mark, classed("example.com/lb")), "the agent releases Services that have its owner annotation"},
 		{"two ports", web(func(s *v1.Service) {
 			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "https", Protocol: v1.ProtocolTCP, Port: 443, NodePort: 31443})
 		}), ""},
@@ -178,22 +180,22 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 		}), ""},
 		{"node ports by hand", web(func(s *v1.Service) { s.Spec.AllocateLoadBalancerNodePorts = ptr.To(false) }), ""},
 		{"an address", web(func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), ""},
-		{"an address that is none", web(func(s *v1.Service) { s.Spec.LoadBalancerIP = "mine" }), "what is no address isn't wanted, and the Service says Invalid"},
+		{"invalid address", web(func(s *v1.Service) { s.Spec.LoadBalancerIP = "mine" }), "the agent ignores the address and reports Invalid"},
 		{"local", web(func(s *v1.Service) {
 			s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = v1.ServiceExternalTrafficPolicyLocal, 32000
 		}), ""},
 		{"source ranges", web(func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10.0.0.0/8"} }), ""},
-		{"source ranges that don't parse", web(func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10"} }), "there it is the cloud's to refuse; we let nobody in"},
+		{"source ranges that don't parse", web(func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10"} }), "the agent blocks all clients, whereas upstream leaves validation to the cloud"},
 		{"external ips", web(func(s *v1.Service) { s.Spec.ExternalIPs = []string{"192.0.2.77"} }), ""},
 	}
 	alone := len(cases)
-	// Beside theirs, each lets go of its own part.
+	// In the remaining cases, the agent runs alongside the cloud controller.
 	cases = append(cases,
-		row{"theirs", web(), "it doesn't ask"},
-		row{"theirs, deleting", web(fronted("false"), finalized, gone), "the finalizer is theirs alone"},
-		row{"theirs, exposed", web(held, fronted("true")), "the hub sends to their address, at the Service's own port"},
-		row{"theirs, exposed, held by both and deleting", web(fronted("true"), mark, gone, both), ""},
-		row{"theirs, exposed, held by them alone and deleting", web(fronted("true"), finalized, gone), "the finalizer is theirs alone, and we have let go"},
+		row{"cloud", web(), "the Service has no expose annotation"},
+		row{"cloud, deleting", web(fronted("false"), finalized, gone), "the finalizer belongs to the cloud controller"},
+		row{"cloud, exposed", web(held, fronted("true")), "Fairlead forwards to the cloud's address on the Service port"},
+		row{"cloud, exposed, held by both and deleting", web(fronted("true"), mark, gone, both), ""},
+		row{"cloud, exposed, held by them alone and deleting", web(fronted("true"), finalized, gone), "the agent has already removed its finalizer"},
 	)
 	var all []*v1.Service
 	for i, c := range cases {
@@ -204,14 +206,15 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 	for i, c := range cases {
 		switch got, want := ours(c.s, i >= alone), did[c.s.Name]; {
 		case got != want && c.differs == "":
-			t.Errorf("%s: we %+v, they %+v", c.name, got, want)
+			t.Errorf("%s: agent result %+v, cloud controller result %+v", c.name, got, want)
 		case got == want && c.differs != "":
-			t.Errorf("%s: both %+v, though %s", c.name, got, c.differs)
+			t.Errorf("%s: both results are %+v, want a difference because %s", c.name, got, c.differs)
 		}
 	}
 }
 
-// The same of Nodes: those that get traffic there are those that are targets here, and serve.
+// The agent must send traffic to the same Nodes as the k8s.io/cloud-provider controller, unless a
+// case gives a reason to differ.
 func TestNodesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 	excluded := func(value string) func(*v1.Node) {
 		return func(n *v1.Node) { n.Labels[v1.LabelNodeExcludeBalancers] = value }
@@ -222,26 +225,26 @@ func TestNodesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 	cases := []struct {
 		name    string
 		n       *v1.Node
-		state   v1alpha1.TargetState // empty: no target
+		state   v1alpha1.TargetState // empty if the Node is not a target
 		differs string
 	}{
 		{"plain", nodeOf(""), v1alpha1.TargetServing, ""},
 		{"not ready", nodeOf("", func(n *v1.Node) { n.Status.Conditions[0].Status = v1.ConditionFalse }), v1alpha1.TargetServing, ""},
 		{"unknown", nodeOf("", func(n *v1.Node) { n.Status.Conditions = nil }), v1alpha1.TargetServing, ""},
 		{"cordoned", nodeOf("", func(n *v1.Node) { n.Spec.Unschedulable = true }, tainted(v1.TaintNodeUnschedulable, v1.TaintEffectNoSchedule)), v1alpha1.TargetServing, ""},
-		{"tainted by somebody", nodeOf("", tainted("dedicated", v1.TaintEffectNoExecute)), v1alpha1.TargetServing, ""},
+		{"unrelated taint", nodeOf("", tainted("dedicated", v1.TaintEffectNoExecute)), v1alpha1.TargetServing, ""},
 		{"a control plane", nodeOf("", func(n *v1.Node) { n.Labels["node-role.kubernetes.io/control-plane"] = "" }), v1alpha1.TargetServing, ""},
 		{"excluded", nodeOf("", excluded("")), "", ""},
 		{"excluded, true", nodeOf("", excluded("true")), "", ""},
 		{"excluded, no bool", nodeOf("", excluded("yes")), "", ""},
 		{"not excluded", nodeOf("", excluded("false")), v1alpha1.TargetServing, ""},
-		{"the autoscaler deletes it", nodeOf("", tainted("ToBeDeletedByClusterAutoscaler", v1.TaintEffectNoSchedule)), v1alpha1.TargetDraining, ""},
-		{"the autoscaler might", nodeOf("", tainted("DeletionCandidateOfClusterAutoscaler", v1.TaintEffectPreferNoSchedule)), v1alpha1.TargetServing, ""},
+		{"being scaled down", nodeOf("", tainted("ToBeDeletedByClusterAutoscaler", v1.TaintEffectNoSchedule)), v1alpha1.TargetDraining, ""},
+		{"scale-down candidate", nodeOf("", tainted("DeletionCandidateOfClusterAutoscaler", v1.TaintEffectPreferNoSchedule)), v1alpha1.TargetServing, ""},
 		{"deleting", nodeOf("", func(n *v1.Node) {
 			n.Finalizers, n.DeletionTimestamp = []string{"x.example.com/y"}, ptr.To(metav1.NewTime(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
 		}), "", ""},
-		{"disabled", nodeOf("", func(n *v1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }), v1alpha1.TargetDraining, "the annotation is Fairlead's own"},
-		{"no address", nodeOf("", func(n *v1.Node) { n.Status.Addresses = nil }), "", "there it is the cloud's to find one"},
+		{"disabled", nodeOf("", func(n *v1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }), v1alpha1.TargetDraining, "the annotation is specific to Fairlead"},
+		{"no address", nodeOf("", func(n *v1.Node) { n.Status.Addresses = nil }), "", "upstream leaves the address lookup to the cloud"},
 	}
 	var all []*v1.Node
 	for i, c := range cases {
@@ -256,7 +259,7 @@ func TestNodesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 		}
 		there, here := slices.Contains(hosts, c.n.Name), target.State == v1alpha1.TargetServing
 		if (there != here) != (c.differs != "") {
-			t.Errorf("%s: it gets traffic there: %t, here: %t (%s)", c.name, there, here, c.differs)
+			t.Errorf("%s: gets traffic from the cloud: %t, from Fairlead: %t (%s)", c.name, there, here, c.differs)
 		}
 	}
 }

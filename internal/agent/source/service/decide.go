@@ -13,27 +13,28 @@ import (
 	"k8s.io/cloud-provider/service/helpers"
 )
 
-// Finalizers hold a Service until its LoadBalancer is gone from the hub.
+// These finalizers block the deletion of a Service until its LoadBalancer is deleted from the hub.
 const (
-	// Finalizer is that of Services whose load balancer is ours alone, which all controllers of Services share.
+	// Finalizer is the standard finalizer that all Service controllers share. The agent uses it if
+	// Fairlead is the Service's only load balancer.
 	Finalizer = helpers.LoadBalancerCleanupFinalizer
-	// OwnFinalizer is that of others: a cloud's controller takes Finalizer off Services that are not of type LoadBalancer, and
-	// puts it on those that it serves itself.
+	// OwnFinalizer is used for NodePort Services and Services that have another load balancer,
+	// because a cloud controller adds or removes the shared finalizer on those.
 	OwnFinalizer = "fairlead.dev/loadbalancer"
 )
 
-// Filter says which Services are ours.
+// Filter selects the Services that the agent manages.
 type Filter struct {
-	// ClassPrefix of spec.loadBalancerClass, without the slash.
+	// ClassPrefix is the prefix of spec.loadBalancerClass to match, without the slash.
 	ClassPrefix string
-	// Unclassed Services, those without spec.loadBalancerClass, are ours too.
+	// Unclassed also selects Services without spec.loadBalancerClass.
 	Unclassed bool
-	// ExposeLoadBalancers has Services of type LoadBalancer that another one serves exposed too, unless they say no.
+	// ExposeLoadBalancers also selects Services that another load balancer serves, unless they opt
+	// out.
 	ExposeLoadBalancers bool
 }
 
-// Class returns the LoadBalancerClass that a Service names, empty for the hub's default, and whether the Service is ours: by
-// type and class, or because it asks to be exposed.
+// Class returns the LoadBalancerClass of s, or "" for the default, and whether the agent manages s.
 func (f Filter) Class(s *v1.Service) (class string, ours bool) {
 	switch s.Spec.Type {
 	case v1.ServiceTypeLoadBalancer:
@@ -51,7 +52,7 @@ func (f Filter) Class(s *v1.Service) (class string, ours bool) {
 	return "", false
 }
 
-// serves is Class of Services of type LoadBalancer whose load balancer is ours alone.
+// primaryClass is like Class, but matches only if Fairlead is the Service's only load balancer.
 func (f Filter) serves(s *v1.Service) (class string, ours bool) {
 	if c := s.Spec.LoadBalancerClass; c != nil {
 		return f.cut(*c)
@@ -59,7 +60,7 @@ func (f Filter) serves(s *v1.Service) (class string, ours bool) {
 	return classAnnotation(s), f.Unclassed
 }
 
-// Fronts tells whether a Service is ours though another load balancer serves it: the hub sends to that one's address.
+// Fronts reports whether Fairlead forwards the Service's traffic to another load balancer.
 func (f Filter) Fronts(s *v1.Service) bool {
 	if s.Spec.Type != v1.ServiceTypeLoadBalancer {
 		return false
@@ -71,7 +72,6 @@ func (f Filter) Fronts(s *v1.Service) bool {
 	return ours
 }
 
-// cut takes our prefix off a class.
 func (f Filter) cut(text string) (class string, ours bool) {
 	class, ours = strings.CutPrefix(text, f.ClassPrefix+"/")
 	if !ours || class == "" {
@@ -84,7 +84,8 @@ func classAnnotation(s *v1.Service) string {
 	return strings.TrimSpace(s.Annotations[v1alpha1.AnnotationClass])
 }
 
-// exposed reads an annotation that asks for a LoadBalancer. What makes no sense asks too: nobody else would tell the user.
+// exposedClass evaluates the value of an expose annotation. An invalid value also selects the
+// Service, so that the agent can report the error on it.
 func (f Filter) exposed(s *v1.Service, text string) (class string, ours bool) {
 	yes, named := readExpose(text)
 	switch {
@@ -96,7 +97,8 @@ func (f Filter) exposed(s *v1.Service, text string) (class string, ours bool) {
 	return classAnnotation(s), true
 }
 
-// readExpose returns whether the annotation asks, or the class that it names; neither if it makes no sense.
+// parseExpose parses an expose annotation as a boolean or a class name. It returns nil and "" if
+// the value is invalid.
 func readExpose(text string) (yes *bool, class string) {
 	text = strings.TrimSpace(text)
 	if strings.Contains(text, "/") {
@@ -108,19 +110,19 @@ func readExpose(text string) (yes *bool, class string) {
 	return yes, ""
 }
 
-// Action is what is to be done about a Service.
+// Action is the agent's next step for a Service.
 type Action string
 
 const (
-	// Ignore: it was never ours and isn't now.
+	// Ignore means that the agent does not manage the Service.
 	Ignore Action = "Ignore"
-	// Serve: the hub should have a LoadBalancer for it.
+	// Serve means that the Service needs a LoadBalancer in the hub.
 	Serve Action = "Serve"
-	// Release: it holds a LoadBalancer that it should not have any more.
+	// Release means that the agent must delete the LoadBalancer and clean up the Service.
 	Release Action = "Release"
 )
 
-// Decide says what to do about a Service; l is its LoadBalancer in the hub, nil if there is none.
+// Decide returns the action for s. l is its LoadBalancer in the hub, or nil.
 func Decide(f Filter, s *v1.Service, l *clusterv1.LoadBalancer) Action {
 	_, ours := f.Class(s)
 	deleting := s.DeletionTimestamp != nil
@@ -133,21 +135,21 @@ func Decide(f Filter, s *v1.Service, l *clusterv1.LoadBalancer) Action {
 	return Ignore
 }
 
-// Marked tells whether the Service carries our mark: it comes and goes with the finalizer,
-// which we share with other controllers of Services.
+// HasOwnerAnnotation reports whether s has the annotation that the agent adds with its finalizer.
+// The finalizer alone does not prove ownership because other controllers share it.
 func Marked(s *v1.Service) bool { return s.Annotations[v1alpha1.AnnotationLoadBalancer] != "" }
 
-// Place is where a Service's user finds its addresses.
+// PublishMode selects where the agent publishes a Service's addresses.
 type Place string
 
 const (
-	// InStatus is status.loadBalancer, of Services whose load balancer is ours alone.
+	// InStatus uses status.loadBalancer. It applies if Fairlead is the Service's only load balancer.
 	InStatus Place = "status"
-	// InAnnotation is the annotation fairlead.dev/published-addresses.
+	// InAnnotation uses the annotation fairlead.dev/published-addresses.
 	InAnnotation Place = "annotation"
 )
 
-// Place says where the addresses of a Service of ours are published.
+// PublishMode returns where the addresses of a managed Service are published.
 func (f Filter) Place(s *v1.Service) Place {
 	if s.Spec.Type == v1.ServiceTypeNodePort || f.Fronts(s) {
 		return InAnnotation
@@ -155,7 +157,6 @@ func (f Filter) Place(s *v1.Service) Place {
 	return InStatus
 }
 
-// finalizer that holds a Service.
 func (p Place) finalizer() string {
 	if p == InAnnotation {
 		return OwnFinalizer
@@ -163,17 +164,18 @@ func (p Place) finalizer() string {
 	return Finalizer
 }
 
-// Finalized tells whether the finalizer is there that we share, which may be another controller's.
+// HasSharedFinalizer reports whether s has the standard load balancer finalizer, which may belong
+// to another controller.
 func Finalized(s *v1.Service) bool { return helpers.HasLBFinalizer(s) }
 
-// Holds tells whether mark and finalizer are there, and no finalizer of ours beside it.
+// IsClaimed reports whether s has the owner annotation and needs no finalizer changes.
 func Holds(s *v1.Service, at Place) bool {
 	add, remove := Finalizers(s, at)
 	return add == "" && remove == "" && s.Annotations[v1alpha1.AnnotationLoadBalancer] == Name(Key(s))
 }
 
-// Finalizers says which finalizer a Service of ours lacks, and which it has from when its addresses were elsewhere. The shared
-// one is taken for ours where the mark is and our own finalizer isn't, unless that was there and somebody took it off.
+// FinalizerChanges returns the finalizer that s lacks, and the one left over from a previous
+// publish mode. Either may be empty. The shared finalizer is removed only if the agent added it.
 func Finalizers(s *v1.Service, at Place) (add, remove string) {
 	if !slices.Contains(s.Finalizers, at.finalizer()) {
 		add = at.finalizer()
@@ -188,8 +190,9 @@ func Finalizers(s *v1.Service, at Place) (add, remove string) {
 	return add, remove
 }
 
-// ownTaken tells whether a marked Service that another load balancer serves was held by our own finalizer, which it has no more: it
-// says where it is published, or that the other one is waited for. Then the shared finalizer is that one's.
+// ownFinalizerRemoved reports whether OwnFinalizer was manually removed from a Service that has
+// another load balancer, judging by the agent's annotations and condition. If so, the shared
+// finalizer belongs to the other controller.
 func ownTaken(s *v1.Service) bool {
 	if s.Spec.Type != v1.ServiceTypeLoadBalancer || slices.Contains(s.Finalizers, OwnFinalizer) || !Marked(s) {
 		return false
@@ -201,9 +204,9 @@ func ownTaken(s *v1.Service) bool {
 	return c != nil && (c.Reason == ReasonNoBackend || c.Reason == ReasonBackendMissing)
 }
 
-// Held is the finalizer by which we hold a Service, empty where none is known to be ours. The shared one is, where the mark is
-// beside it, and where the Service's load balancer is ours alone; else it is another controller's, whose load balancer would
-// stay behind without it.
+// OwnedFinalizer returns the finalizer on s that belongs to the agent, or "" if none is known to.
+// Removing a shared finalizer that belongs to another controller would leak that controller's load
+// balancer.
 func (f Filter) Held(s *v1.Service) string {
 	if slices.Contains(s.Finalizers, OwnFinalizer) {
 		return OwnFinalizer
@@ -214,19 +217,19 @@ func (f Filter) Held(s *v1.Service) string {
 	return ""
 }
 
-// Showed tells whether the addresses in the status of a Service that is held so are ours. Those of a Service that is another
-// controller's by now may be that one's, and are where ours were in the annotation.
+// OwnsIngress reports whether the agent, rather than another controller, wrote status.loadBalancer.
+// finalizer is the result of OwnedFinalizer.
 func Showed(s *v1.Service, held string) bool {
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublished]
 	return held == Finalizer && !annotated && (s.Spec.LoadBalancerClass == nil || Told(s))
 }
 
-// Told tells whether the Service has our condition.
+// HasCondition reports whether s has the agent's Programmed condition.
 func Told(s *v1.Service) bool {
 	return meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed) != nil
 }
 
-// MadeFrom tells whether l was made from a Service of this namespace and name.
+// CreatedFrom reports whether l was created for a Service with the namespace and name of s.
 func MadeFrom(l *clusterv1.LoadBalancer, s *v1.Service) bool {
 	key, ok := Origin(l)
 	return ok && key == Key(s)

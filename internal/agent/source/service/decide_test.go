@@ -51,12 +51,10 @@ func finalized(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
 
 func both(s *v1.Service) { s.Finalizers = []string{service.Finalizer, service.OwnFinalizer} }
 
-// told is a Service that has our condition.
 func told(s *v1.Service) {
 	s.Status.Conditions = []metav1.Condition{{Type: service.ConditionProgrammed}}
 }
 
-// waits is a Service that said last that its own cluster's load balancer has no address.
 func waits(s *v1.Service) {
 	s.Status.Conditions = []metav1.Condition{{Type: service.ConditionProgrammed, Reason: service.ReasonNoBackend}}
 }
@@ -90,35 +88,35 @@ func TestDecide(t *testing.T) {
 		{"unclassed", filter, web(), nil, service.Serve},
 		{"unclassed, not the default", onlyClassed, web(), nil, service.Ignore},
 		{"ours by class", onlyClassed, web(classed("fairlead.dev/edge")), nil, service.Serve},
-		{"somebody else's class", filter, web(classed("example.com/edge"), finalized), nil, service.Ignore},
+		{"foreign class", filter, web(classed("example.com/edge"), finalized), nil, service.Ignore},
 		{"a class that only begins like ours", filter, web(classed("fairlead.dev")), nil, service.Ignore},
 		{"no class after the slash", filter, web(classed("fairlead.dev/")), nil, service.Ignore},
 		{"ClusterIP, never ours", filter, web(clusterIP), nil, service.Ignore},
-		{"ClusterIP with somebody else's finalizer", filter, web(clusterIP, finalized), nil, service.Ignore},
+		{"ClusterIP with a foreign finalizer", filter, web(clusterIP, finalized), nil, service.Ignore},
 		{"ClusterIP, once ours", filter, web(clusterIP, finalized, mark), nil, service.Release},
-		{"ClusterIP, its LoadBalancer is there", filter, web(clusterIP), hubs(), service.Release},
-		{"ClusterIP, somebody's LoadBalancer is there", filter, web(clusterIP), foreign, service.Ignore},
+		{"ClusterIP with a leftover LoadBalancer", filter, web(clusterIP), hubs(), service.Release},
+		{"ClusterIP with an unrelated LoadBalancer", filter, web(clusterIP), foreign, service.Ignore},
 		{"class changed away", filter, web(classed("example.com/edge"), finalized, mark), hubs(), service.Release},
 		{"NodePort", filter, web(nodePort), nil, service.Ignore},
 		{"NodePort, exposed", onlyClassed, web(exposed("true")), nil, service.Serve},
 		{"NodePort, exposed with a class", onlyClassed, web(exposed("fairlead.dev/edge")), nil, service.Serve},
-		{"NodePort, exposed with a word", onlyClassed, web(exposed("yes")), nil, service.Serve}, // and refused
-		{"NodePort, exposed by somebody else", filter, web(exposed("example.com/edge")), nil, service.Ignore},
+		{"NodePort, invalid annotation", onlyClassed, web(exposed("yes")), nil, service.Serve}, // Build reports the error
+		{"NodePort, exposed with a foreign class", filter, web(exposed("example.com/edge")), nil, service.Ignore},
 		{"NodePort, not exposed", filter, web(exposed("false")), nil, service.Ignore},
 		{"NodePort, no longer exposed", filter, web(nodePort, held, mark), nil, service.Release},
-		{"NodePort, no longer exposed, mark lost", filter, web(exposed("false"), held), nil, service.Release},
+		{"NodePort, no longer exposed, owner annotation lost", filter, web(exposed("false"), held), nil, service.Release},
 		{"NodePort, no longer exposed, finalizer lost", filter, web(nodePort), hubs(), service.Release},
 		{"NodePort, exposed and deleting", filter, web(exposed("true"), deleting, held, mark), hubs(), service.Release},
-		{"ClusterIP that still asks", filter, web(exposed("true"), clusterIP), nil, service.Ignore},
+		{"ClusterIP with the expose annotation", filter, web(exposed("true"), clusterIP), nil, service.Ignore},
 		{"deleting", filter, web(deleting, finalized, mark), hubs(), service.Release},
-		{"deleting, mark lost", filter, web(deleting, finalized), nil, service.Release},
-		{"deleting, never held", filter, web(deleting), nil, service.Ignore},
+		{"deleting, owner annotation lost", filter, web(deleting, finalized), nil, service.Release},
+		{"deleting, never claimed", filter, web(deleting), nil, service.Ignore},
 		{"deleting, exposed, held by both", onlyClassed, web(fronted("true"), deleting, both, mark), nil, service.Release},
-		{"deleting, exposed, its own controller's finalizer alone", onlyClassed, web(fronted("true"), deleting, finalized), nil, service.Ignore},
-		{"deleting, exposed, the same, and our word is left", onlyClassed, web(fronted("true"), deleting, finalized, told), nil, service.Release},
-		{"deleting, exposed as all are, its own controller's finalizer alone", service.Filter{ExposeLoadBalancers: true}, web(deleting, finalized), nil, service.Ignore},
+		{"deleting, exposed, only the cloud finalizer", onlyClassed, web(fronted("true"), deleting, finalized), nil, service.Ignore},
+		{"deleting, exposed, cloud finalizer and leftover condition", onlyClassed, web(fronted("true"), deleting, finalized, told), nil, service.Release},
+		{"deleting, exposed by default, only the cloud finalizer", service.Filter{ExposeLoadBalancers: true}, web(deleting, finalized), nil, service.Ignore},
 		{"deleting, NodePort, exposed, another's finalizer", filter, web(exposed("true"), deleting, finalized), nil, service.Ignore},
-		{"deleting, somebody else's", filter, web(deleting, finalized, classed("example.com/edge")), nil, service.Ignore},
+		{"deleting, foreign class", filter, web(deleting, finalized, classed("example.com/edge")), nil, service.Ignore},
 	} {
 		if got := service.Decide(c.f, c.s, c.l); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -126,7 +124,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// Whatever finalizers a Service has from before, it ends with the one of its place, and nobody else's goes.
+// A Service gets the finalizer for its publish mode and keeps other controllers' finalizers.
 func TestFinalizers(t *testing.T) {
 	mark, published := annotated(v1alpha1.AnnotationLoadBalancer, "web-x"), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")
 	for _, c := range []struct {
@@ -138,13 +136,13 @@ func TestFinalizers(t *testing.T) {
 		{"new", web(), service.InStatus, service.Finalizer, ""},
 		{"held", web(finalized, mark), service.InStatus, "", ""},
 		{"new, exposed", web(), service.InAnnotation, service.OwnFinalizer, ""},
-		{"new, exposed, another controller's too", web(finalized), service.InAnnotation, service.OwnFinalizer, ""},
+		{"new, exposed, with cloud finalizer", web(finalized), service.InAnnotation, service.OwnFinalizer, ""},
 		{"held, exposed", web(held, mark), service.InAnnotation, "", ""},
-		{"held, exposed, another controller's too", web(both, mark), service.InAnnotation, "", ""},
+		{"claimed, exposed, with cloud finalizer", web(both, mark), service.InAnnotation, "", ""},
 		{"exposed from now on", web(finalized, mark), service.InAnnotation, service.OwnFinalizer, service.Finalizer},
 		{"exposed from now on, and once before", web(exposed("true"), finalized, mark, published), service.InAnnotation, service.OwnFinalizer, service.Finalizer},
-		{"exposed, its own was taken off, another controller's too", web(fronted("true"), finalized, mark, published), service.InAnnotation, service.OwnFinalizer, ""},
-		{"the same, before it had an address", web(fronted("true"), finalized, mark, waits), service.InAnnotation, service.OwnFinalizer, ""},
+		{"own finalizer removed, with cloud finalizer", web(fronted("true"), finalized, mark, published), service.InAnnotation, service.OwnFinalizer, ""},
+		{"own finalizer removed before publishing", web(fronted("true"), finalized, mark, waits), service.InAnnotation, service.OwnFinalizer, ""},
 		{"exposed no longer", web(held, mark), service.InStatus, service.Finalizer, service.OwnFinalizer},
 	} {
 		if add, remove := service.Finalizers(c.s, c.at); add != c.add || remove != c.remove {
@@ -153,7 +151,7 @@ func TestFinalizers(t *testing.T) {
 	}
 }
 
-// The shared finalizer is another controller's, where nothing says that it is ours.
+// Without evidence that the agent added the shared finalizer, it belongs to another controller.
 func TestHeld(t *testing.T) {
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
 	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
@@ -164,16 +162,16 @@ func TestHeld(t *testing.T) {
 		s    *v1.Service
 		want string
 	}{
-		{"ours alone", filter, web(finalized), service.Finalizer},
-		{"ours alone by its class", onlyClassed, web(classed("fairlead.dev/edge"), finalized), service.Finalizer},
-		{"marked, and another type by now", onlyClassed, web(clusterIP, finalized, mark), service.Finalizer},
+		{"default controller", filter, web(finalized), service.Finalizer},
+		{"selected by class", onlyClassed, web(classed("fairlead.dev/edge"), finalized), service.Finalizer},
+		{"owner annotation, type changed", onlyClassed, web(clusterIP, finalized, mark), service.Finalizer},
 		{"exposed", onlyClassed, web(fronted("true"), both, mark), service.OwnFinalizer},
-		{"exposed, its own was taken off", onlyClassed, web(fronted("true"), finalized, mark, annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), ""},
-		{"the same, before it had an address", onlyClassed, web(fronted("true"), finalized, mark, waits), ""},
-		{"exposed, let go of", onlyClassed, web(fronted("true"), finalized), ""},
-		{"exposed, never held", onlyClassed, web(fronted("true"), finalized, told), ""},
-		{"exposed no longer, never held", onlyClassed, web(finalized, told), ""},
-		{"NodePort, exposed, never held", filter, web(exposed("true"), finalized), ""},
+		{"own finalizer removed", onlyClassed, web(fronted("true"), finalized, mark, annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), ""},
+		{"own finalizer removed before publishing", onlyClassed, web(fronted("true"), finalized, mark, waits), ""},
+		{"exposed, released", onlyClassed, web(fronted("true"), finalized), ""},
+		{"exposed, never claimed", onlyClassed, web(fronted("true"), finalized, told), ""},
+		{"exposed no longer, never claimed", onlyClassed, web(finalized, told), ""},
+		{"NodePort, exposed, never claimed", filter, web(exposed("true"), finalized), ""},
 		{"another's", filter, web(classed("example.com/edge"), finalized), ""},
 	} {
 		if got := c.f.Held(c.s); got != c.want {
@@ -206,6 +204,6 @@ func TestNamesAreLabelsAndTellNamespacesApart(t *testing.T) {
 		}
 	}
 	if _, ok := service.Origin(hubs(func(l *clusterv1.LoadBalancer) { l.Name = "other" })); ok {
-		t.Error("an origin is believed under another name")
+		t.Error("Origin accepted an object whose name does not match")
 	}
 }

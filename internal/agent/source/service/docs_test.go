@@ -13,7 +13,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// fieldsOf are the names of a kind's fields as users write them.
+// fieldsOf returns the JSON field names of T with the given prefix.
 func fieldsOf[T any](prefix string) []string {
 	var out []string
 	for f := range reflect.TypeFor[T]().Fields() {
@@ -23,7 +23,6 @@ func fieldsOf[T any](prefix string) []string {
 	return out
 }
 
-// Whoever reads docs/reference/services.md finds every field of a Service there.
 func TestEveryFieldOfAServiceIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/reference/services.md")
 	if err != nil {

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// maxTargets of a TargetGroup.
+	// maxTargets is the maximum number of targets in a TargetGroup.
 	maxTargets = 100
-	// uidSize of a target's UID, in bytes of a hash.
+	// uidSize is the number of hash bytes in a target's UID.
 	uidSize = 16
 )
 
-// Front turns a Service that another load balancer serves into its LoadBalancer, which sends to that one's address, at the
-// Service's own ports. What the Service says of nodes, of addresses by fields or annotations that others read too, and of its
-// health checks is that load balancer's.
+// BuildFronting returns a LoadBalancer that forwards to the Service's other load balancer, on the
+// Service ports. It ignores the settings meant for that load balancer: node ports, health checks,
+// and address requests other than Fairlead's annotation.
 func Front(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Wanted {
 	w := wanted(s, class, Name(Key(s)))
 	w.Fronts = true
@@ -41,14 +41,13 @@ func Front(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Wanted
 	return *w
 }
 
-// BackendLabels are those of the TargetGroup that a LoadBalancer of Front selects, which has its name.
+// BackendLabels returns the TargetGroup labels that a LoadBalancer from BuildFronting selects.
 func BackendLabels(s *v1.Service) map[string]string {
 	return map[string]string{v1alpha1.LabelTargets: Name(Key(s))}
 }
 
-// Backend is where another load balancer serves a Service, as that one's status says, as targets: the first addresses in the order
-// of their text. What is the hub's own is none of them: a connection would come back for ever. l is the hub's LoadBalancer, nil if
-// there is none.
+// BackendTargets returns up to maxTargets sorted targets for the addresses in status.loadBalancer.
+// It skips Fairlead's own addresses, which would cause a forwarding loop. l may be nil.
 func Backend(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
 	hubs := map[string]bool{}
 	for _, i := range Shown(s, InAnnotation) {
@@ -79,26 +78,27 @@ func Backend(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
 	return out
 }
 
-// BackendSpec is the TargetGroup's. A load balancer is asked at the ports that it serves.
+// BackendSpec returns a TargetGroup spec with a TCP health check on the traffic ports.
 func BackendSpec(targets []v1alpha1.Target) v1alpha1.TargetGroupSpec {
 	return v1alpha1.TargetGroupSpec{HealthCheck: &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, Targets: targets}
 }
 
-// Emptied is what is known when a Service's status is compared with the TargetGroup that was made from it.
+// RetentionInput is the input of RetainBackend.
 type Emptied struct {
-	// Have are the targets that the hub has, Backend those that the status shows.
+	// Have lists the targets in the hub, and Backend those in the Service's status.
 	Have, Backend []v1alpha1.Target
-	// Seen: a watch saw the address being taken.
+	// RemovalObserved is true if a watch observed the removal of the Service's address.
 	Seen bool
-	// HeldUntil is what the TargetGroup says about that, in RFC 3339; empty, or no time: nothing.
+	// RetainUntil is the TargetGroup's retention deadline in RFC 3339 format. An invalid value counts
+	// as unset.
 	HeldUntil string
 	Now       time.Time
 }
 
-// Hold returns the targets that the TargetGroup is to have; until when, where they are held though the status shows none.
+// RetainBackend returns the desired targets, and a deadline if it retains the previous ones.
 //
-// A status that is empty doesn't say that its load balancer is gone: a Service that is restored from a copy has none until its
-// controller has looked.
+// An empty status does not prove that the other load balancer is gone. A Service that is restored
+// from a backup has no status until its controller reconciles it.
 func Hold(e Emptied) (targets []v1alpha1.Target, until time.Time) {
 	if len(e.Backend) > 0 || len(e.Have) == 0 || e.Seen {
 		return e.Backend, until
@@ -113,15 +113,15 @@ func Hold(e Emptied) (targets []v1alpha1.Target, until time.Time) {
 	return e.Have, until
 }
 
-// BackendProblem says what is wrong with what Hold returned, nil if nothing is.
+// BackendProblem returns the problem to report for a result of RetainBackend, or nil.
 func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Problem {
 	switch {
 	case len(backend) > 0:
 		return nil
 	case len(targets) > 0:
 		return &Problem{Field: "status.loadBalancer", Reason: ReasonBackendMissing, Outside: true,
-			Message: fmt.Sprintf("it shows no address, though nobody was seen to take it: traffic goes on to %s until %s, or until there is one again. See to the controller that serves the Service in its own cluster", targets[0].Name, until.UTC().Format(time.RFC3339))}
+			Message: fmt.Sprintf("the address disappeared, for example after a restore; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
 	}
 	return &Problem{Field: "status.loadBalancer", Reason: ReasonNoBackend, Refuses: true, Outside: true, Quiet: true,
-		Message: "the load balancer of the Service's own cluster has no address yet, to which the hub would send: see to the controller that serves it there"}
+		Message: "the Service has no address yet for Fairlead to forward traffic to; check this cluster's load balancer controller"}
 }

@@ -20,7 +20,7 @@ func fronted(text string) func(*v1.Service) {
 	return annotated(v1alpha1.AnnotationExposeLoadBalancer, text)
 }
 
-// shows is what another load balancer's controller writes.
+// withIngress sets the status that another load balancer's controller would write.
 func shows(ingress ...v1.LoadBalancerIngress) func(*v1.Service) {
 	return func(s *v1.Service) { s.Status.LoadBalancer.Ingress = ingress }
 }
@@ -37,18 +37,18 @@ func TestWhichServicesAreFronted(t *testing.T) {
 		ours  bool
 		front bool
 	}{
-		{"the cloud's", beside, web(), "", false, false},
-		{"the cloud's, asks", beside, web(fronted("true")), "", true, true},
-		{"the cloud's, asks with a class", beside, web(fronted("fairlead.dev/edge")), "edge", true, true},
-		{"the cloud's, asks with both", beside, web(fronted("true"), annotated(v1alpha1.AnnotationClass, "gold")), "gold", true, true},
-		{"the cloud's, asks somebody else", beside, web(fronted("example.com/edge")), "", false, false},
-		{"another class's, asks", beside, web(fronted("true"), classed("example.com/lb")), "", true, true},
-		{"asks, and is ours alone", isDefault, web(fronted("true")), "", true, false},
-		{"asks, and is ours alone by class", beside, web(fronted("true"), classed("fairlead.dev/edge")), "edge", true, false},
-		{"all ask", all, web(), "", true, true},
-		{"all ask, not this one", all, web(fronted("false")), "", false, false},
-		{"all ask, but of type LoadBalancer", all, web(nodePort), "", false, false},
-		{"all ask, ours alone by class", all, web(classed("fairlead.dev/edge")), "edge", true, false},
+		{"cloud Service", beside, web(), "", false, false},
+		{"opted in", beside, web(fronted("true")), "", true, true},
+		{"opted in with a class", beside, web(fronted("fairlead.dev/edge")), "edge", true, true},
+		{"opted in with the class annotation", beside, web(fronted("true"), annotated(v1alpha1.AnnotationClass, "gold")), "gold", true, true},
+		{"opted in with a foreign class", beside, web(fronted("example.com/edge")), "", false, false},
+		{"foreign loadBalancerClass, opted in", beside, web(fronted("true"), classed("example.com/lb")), "", true, true},
+		{"opted in, Fairlead is the default", isDefault, web(fronted("true")), "", true, false},
+		{"opted in, Fairlead class", beside, web(fronted("true"), classed("fairlead.dev/edge")), "edge", true, false},
+		{"exposed by default", all, web(), "", true, true},
+		{"exposed by default, opted out", all, web(fronted("false")), "", false, false},
+		{"exposed by default, NodePort", all, web(nodePort), "", false, false},
+		{"exposed by default, Fairlead class", all, web(classed("fairlead.dev/edge")), "edge", true, false},
 	} {
 		class, ours := c.f.Class(c.s)
 		if class != c.class || ours != c.ours || c.f.Fronts(c.s) != c.front {
@@ -70,19 +70,19 @@ func TestFront(t *testing.T) {
 		want     clusterv1.LoadBalancerSpec
 		problems []string
 	}{
-		{"its own ports", web(fronted("true")), fronting(), nil},
+		{"targets the Service ports", web(fronted("true")), fronting(), nil},
 		{"no nodePort is needed", web(fronted("true"), func(s *v1.Service) { s.Spec.Ports[0].NodePort = 0 }), fronting(), nil},
-		{"Local is the other's", web(fronted("true"), func(s *v1.Service) {
+		{"ignores externalTrafficPolicy", web(fronted("true"), func(s *v1.Service) {
 			s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = v1.ServiceExternalTrafficPolicyLocal, 32000
 		}), fronting(), nil},
-		{"its address is the other's", web(fronted("true"), shows(v1.LoadBalancerIngress{IP: "10.9.0.1"}), annotated("metallb.io/loadBalancerIPs", "10.9.0.1"), func(s *v1.Service) { s.Spec.LoadBalancerIP = "10.9.0.1" }),
+		{"ignores the other load balancer's address", web(fronted("true"), shows(v1.LoadBalancerIngress{IP: "10.9.0.1"}), annotated("metallb.io/loadBalancerIPs", "10.9.0.1"), func(s *v1.Service) { s.Spec.LoadBalancerIP = "10.9.0.1" }),
 			fronting(), nil},
-		{"an address of the hub's", web(fronted("true"), annotated(v1alpha1.AnnotationAddresses, "192.0.2.7")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
-		{"its address of the hub's, when the hub lost it", web(fronted("true"), annotated(v1alpha1.AnnotationPublished, "192.0.2.8")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.8"} }), nil},
-		{"source ranges hold in both places", web(fronted("true"), func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10.0.0.0/8"} }),
+		{"requested address", web(fronted("true"), annotated(v1alpha1.AnnotationAddresses, "192.0.2.7")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
+		{"requests the published address again", web(fronted("true"), annotated(v1alpha1.AnnotationPublished, "192.0.2.8")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.8"} }), nil},
+		{"applies source ranges", web(fronted("true"), func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10.0.0.0/8"} }),
 			fronting(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8"} }), nil},
-		{"no word that is known", web(fronted("yes")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-loadbalancer]"}},
-		{"all ask", web(), fronting(), nil},
+		{"invalid annotation", web(fronted("yes")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-loadbalancer]"}},
+		{"exposed by default", web(), fronting(), nil},
 	} {
 		w := service.Front(c.s, "", nil)
 		var problems []string
@@ -113,8 +113,8 @@ func TestBackend(t *testing.T) {
 		{"an address is better than a name", web(shows(v1.LoadBalancerIngress{IP: "10.9.0.1", Hostname: "lb.example.com"})), nil, "10.9.0.1"},
 		{"two families, twice", web(shows(ip("fd00::9"), ip("10.9.0.1"), ip("::ffff:10.9.0.1"))), nil, "10.9.0.1 fd00::9"},
 		{"nonsense", web(shows(ip("fe80::1%eth0"), ip("x"), v1.LoadBalancerIngress{})), nil, ""},
-		{"the hub's own", web(shows(ip("192.0.2.7"), ip("10.9.0.1"))), hubs(at("192.0.2.7")), "10.9.0.1"},
-		{"the hub's own, as it was published", web(shows(ip("192.0.2.7")), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), nil, ""},
+		{"skips the LoadBalancer's address", web(shows(ip("192.0.2.7"), ip("10.9.0.1"))), hubs(at("192.0.2.7")), "10.9.0.1"},
+		{"skips the published address", web(shows(ip("192.0.2.7")), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), nil, ""},
 	} {
 		var got []string
 		uids := map[string]bool{}
@@ -131,10 +131,10 @@ func TestBackend(t *testing.T) {
 	if got := service.Backend(web(shows(many...)), nil); len(got) != 100 {
 		t.Errorf("%d targets", len(got))
 	}
-	// A Service that is made anew has targets of its own, though the address be the same.
+	// A recreated Service gets new target UIDs, even for the same address.
 	reborn := web(shows(ip("10.9.0.1")), func(s *v1.Service) { s.UID = "u-2" })
 	if service.Backend(reborn, nil)[0].UID == service.Backend(web(shows(ip("10.9.0.1"))), nil)[0].UID {
-		t.Error("both have one UID")
+		t.Error("recreated Service has the same target UID")
 	}
 }
 
@@ -152,11 +152,11 @@ func TestHoldOfABackend(t *testing.T) {
 		{"new", service.Emptied{Backend: fresh}, fresh, 0, ""},
 		{"another address", service.Emptied{Have: old, Backend: fresh}, fresh, 0, ""},
 		{"none yet", service.Emptied{}, nil, 0, service.ReasonNoBackend},
-		{"gone, nobody saw it", service.Emptied{Have: old}, old, syncer.HeldFor, service.ReasonBackendMissing},
-		{"gone, and that was seen", service.Emptied{Have: old, Seen: true}, nil, 0, service.ReasonNoBackend},
-		{"held already", service.Emptied{Have: old, HeldUntil: in(time.Hour)}, old, time.Hour, service.ReasonBackendMissing},
-		{"held for long enough", service.Emptied{Have: old, HeldUntil: in(0)}, nil, 0, service.ReasonNoBackend},
-		{"no time", service.Emptied{Have: old, HeldUntil: "tomorrow"}, old, syncer.HeldFor, service.ReasonBackendMissing},
+		{"removal not observed", service.Emptied{Have: old}, old, syncer.HeldFor, service.ReasonBackendMissing},
+		{"removal observed", service.Emptied{Have: old, Seen: true}, nil, 0, service.ReasonNoBackend},
+		{"already retained", service.Emptied{Have: old, HeldUntil: in(time.Hour)}, old, time.Hour, service.ReasonBackendMissing},
+		{"deadline passed", service.Emptied{Have: old, HeldUntil: in(0)}, nil, 0, service.ReasonNoBackend},
+		{"invalid deadline", service.Emptied{Have: old, HeldUntil: "tomorrow"}, old, syncer.HeldFor, service.ReasonBackendMissing},
 		{"back", service.Emptied{Have: old, Backend: old, HeldUntil: in(time.Hour)}, old, 0, ""},
 	} {
 		c.e.Now = now
@@ -170,7 +170,7 @@ func TestHoldOfABackend(t *testing.T) {
 			says = p.Reason
 		}
 		if !equality.Semantic.DeepEqual(got, c.want) || held != c.held || says != c.says {
-			t.Errorf("%s: %+v, held for %s, says %q", c.name, got, held, says)
+			t.Errorf("%s: got %+v, retained for %s, reason %q", c.name, got, held, says)
 		}
 	}
 }

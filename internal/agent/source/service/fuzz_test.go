@@ -13,8 +13,8 @@ import (
 	netutils "k8s.io/utils/net"
 )
 
-// Whatever a user writes into annotations: what the agent asks of the hub has the form that the hub's schema takes (where it
-// is too many of something, the hub's refusal is shown), it is the same each time, and no limit on clients gets lost.
+// For any annotation values, Build must be deterministic, produce well-formed fields, and never
+// drop a source range restriction. The hub validates list lengths.
 func FuzzAnnotations(f *testing.F) {
 	for _, a := range [][7]string{
 		{},
@@ -37,40 +37,40 @@ func FuzzAnnotations(f *testing.F) {
 		})
 		w := service.Want(s, class, nil)
 		if !reflect.DeepEqual(w, service.Want(s, class, nil)) {
-			t.Fatal("another answer to the same question")
+			t.Fatal("Build is not deterministic")
 		}
 		for _, a := range w.Spec.Addresses {
 			if p, err := netip.ParseAddr(a); err != nil || p.Zone() != "" || p.Is4In6() || p.String() != a {
-				t.Errorf("it wants the address %q", a)
+				t.Errorf("invalid address %q", a)
 			}
 		}
 		for _, r := range w.Spec.SourceRanges {
 			if p, err := netip.ParsePrefix(r); err != nil || p.Masked() != p {
-				t.Errorf("it wants the source range %q", r)
+				t.Errorf("invalid source range %q", r)
 			}
 		}
 		if d := w.Spec.DrainTimeout; d != nil && (d.Duration < 0 || d.Duration > 720*time.Hour || len(d.Duration.String()) > 32) {
-			t.Errorf("it wants the drainTimeout %s", d.Duration)
+			t.Errorf("invalid drainTimeout %s", d.Duration)
 		}
 		if p := w.Spec.ProxyProtocol; p != "" && p != "V1" && p != "V2" {
-			t.Errorf("it wants PROXY protocol %q", p)
+			t.Errorf("invalid PROXY protocol %q", p)
 		}
 		for _, p := range w.Problems {
 			if p.Field == "" || p.Reason == "" || p.Message == "" {
 				t.Errorf("a problem without field, reason or message: %+v", p)
 			}
 			if p.Refuses && len(w.Spec.Ports) > 0 {
-				t.Errorf("%s is refused and has ports", p.Field)
+				t.Errorf("%s has a fatal problem, but ports are still enabled", p.Field)
 			}
 		}
 		if limited(ranges) && len(w.Spec.SourceRanges) == 0 && len(w.Spec.Ports) > 0 {
-			t.Errorf("source ranges %q, and everybody may connect", ranges)
+			t.Errorf("source ranges %q were dropped, which allows all clients", ranges)
 		}
 		service.Judge(s, w.Problems, nil)
 	})
 }
 
-// limited: the text names something, and it isn't everybody.
+// limited reports whether ranges is meant to restrict clients.
 func limited(ranges string) bool {
 	for r := range strings.SplitSeq(ranges, ",") {
 		_, p, err := netutils.ParseCIDRSloppy(strings.TrimSpace(r))

@@ -13,7 +13,7 @@ import (
 	utilnet "k8s.io/utils/net"
 )
 
-// Shown is where a Service says that it is served, as Ingress has it.
+// PublishedIngress returns the addresses that are currently published on s.
 func Shown(s *v1.Service, at Place) []v1.LoadBalancerIngress {
 	if at == InStatus {
 		return s.Status.LoadBalancer.Ingress
@@ -29,7 +29,7 @@ func Shown(s *v1.Service, at Place) []v1.LoadBalancerIngress {
 	return out
 }
 
-// Published is what Ingress is in the annotation.
+// FormatAddresses returns the value of the published-addresses annotation.
 func Published(ingress []v1.LoadBalancerIngress) string {
 	var out []string
 	for _, i := range ingress {
@@ -38,10 +38,10 @@ func Published(ingress []v1.LoadBalancerIngress) string {
 	return strings.Join(out, ",")
 }
 
-// Ingress is where a Service's user finds it, for status.loadBalancer.ingress or the annotation. Addresses appear once the
-// LoadBalancer is Programmed in its present generation, and stay until others replace them. What is shown keeps its place, as
-// clients may take the first; others come behind, in the order of the Service's ipFamilies. In the status each port is listed,
-// with its error.
+// Ingress returns the addresses to publish on s. They appear once the LoadBalancer's current
+// generation is Programmed, and stay until others replace them. Published addresses keep their
+// order because clients may use the first. New ones follow in the order of spec.ipFamilies. With
+// InStatus, each entry also lists the ports and their errors.
 func Ingress(s *v1.Service, at Place, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
 	shown := Shown(s, at)
 	var out []v1.LoadBalancerIngress
@@ -73,7 +73,8 @@ func Ingress(s *v1.Service, at Place, problems []Problem, l *clusterv1.LoadBalan
 	return out
 }
 
-// place orders what a Service shows.
+// ingressRank returns a sort key that puts published addresses first and orders the rest by IP
+// family.
 func place(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalancerIngress) int {
 	if at := slices.IndexFunc(shown, func(x v1.LoadBalancerIngress) bool { return x.IP == i.IP && x.Hostname == i.Hostname }); at >= 0 {
 		return at

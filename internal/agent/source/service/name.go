@@ -16,8 +16,8 @@ const (
 	hashSize = 10
 )
 
-// Name is the name of a Service's LoadBalancer in the hub: the Service's, cut, and
-// a hash of namespace and name. It is the same after a backup is restored.
+// Name returns the name of a Service's LoadBalancer in the hub: the truncated Service name plus a
+// hash of its namespace and name. It is stable across a restore from backup.
 func Name(service types.NamespacedName) string {
 	sum := sha256.Sum256([]byte(service.Namespace + "/" + service.Name))
 	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:hashSize]
@@ -28,20 +28,20 @@ func Name(service types.NamespacedName) string {
 	return strings.TrimRight(cut, "-.") + "-" + hash
 }
 
-// Key names a Service.
+// Key returns the namespace and name of s.
 func Key(s *v1.Service) types.NamespacedName {
 	return types.NamespacedName{Namespace: s.Namespace, Name: s.Name}
 }
 
 const originKind = "Service/"
 
-// OriginOf is what an object that is made from a Service says of that, in the annotation fairlead.dev/origin.
+// OriginOf returns the fairlead.dev/origin annotation value for a Service's hub objects.
 func OriginOf(service types.NamespacedName) string {
 	return originKind + service.Namespace + "/" + service.Name
 }
 
-// Origin returns the Service that a hub's object was made from; false if it was
-// made from none, or has not the name that Name gives.
+// Origin returns the Service that a hub object was created for. It returns false if the origin
+// annotation is missing or does not match the object's name.
 func Origin(o metav1.Object) (types.NamespacedName, bool) {
 	key, ok := parseOrigin(o)
 	return key, ok && o.GetName() == Name(key)

@@ -82,7 +82,8 @@ func ownsGroup(key syncer.Key, g *v1alpha1.TargetGroup) bool {
 	return g != nil && g.Annotations[v1alpha1.AnnotationOrigin] == OriginOf(key)
 }
 
-// Dependencies may miss a Pod TargetGroup that is not cached yet. Its arrival enqueues the Service.
+// Dependencies implements syncer.Adapter. It may miss a Pod TargetGroup that is not cached yet, but
+// the Service is reconciled again when that group reaches the cache.
 func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []client.Object, err error) {
 	backend, pods, err := r.groups(ctx, key, nil)
 	if err != nil {
@@ -125,8 +126,9 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		return set, nil
 	}
 	if podSet != "" {
-		// A live LoadBalancer switches only to targets that the hub has already sent to watchers, and
-		// leaves node ports only for accepted ones. Other changes, such as source ranges, do not wait.
+		// To avoid an outage, an existing LoadBalancer switches to new Pod TargetGroups only after they
+		// appear in the cache. A switch from node ports also waits until the hub accepts them. Other
+		// changes, such as source ranges, are applied immediately.
 		set.Fallback = set.Primary
 		if l != nil && PodSet(&l.Spec) != podSet {
 			kept := *want
@@ -165,7 +167,8 @@ func (r *adapter) loadBalancer(key syncer.Key, want Wanted, l *clusterv1.LoadBal
 	}
 }
 
-// turned notes whether the address of a Service was seen to be taken, as against a Service that is another, or an older one, by now.
+// trackAddressRemoval records whether an update removed the Service's address. A recreated Service
+// or a rollback to an older version does not count as a removal.
 func (r *adapter) turned(before, after *v1.Service) {
 	switch {
 	case len(after.Status.LoadBalancer.Ingress) > 0 || before.UID != after.UID:
@@ -222,7 +225,7 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Wanted) bool {
 		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
 		if c != nil && c.Status == metav1.ConditionFalse {
 			want.Problems = append(want.Problems, Problem{Reason: c.Reason,
-				Message: "The hub rejects some of the Service's Pods as targets: " + c.Message})
+				Message: "Some of the Service's Pods were rejected as load balancer targets; use NodePort targets, or give the platform team these details: " + c.Message})
 		}
 	}
 	return accepted

@@ -41,10 +41,10 @@ func (r *adapter) applyBackend(ctx context.Context, s *v1.Service, g *v1alpha1.T
 	return res.Changed, err
 }
 
-// However long the hub is away: an address that was seen to be taken is no target when it is back.
+// The agent remembers an observed address removal for the whole of a hub outage.
 func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		away := errors.New("away")
+		away := errors.New("unreachable")
 		var wrote []v1alpha1.TargetGroup
 		b, hub := newAdapter(t)
 		b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
@@ -76,7 +76,7 @@ func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
 		if _, err := b.applyBackend(t.Context(), after, has); !errors.Is(err, away) {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Hour) // of the bubble's clock
+		time.Sleep(time.Hour) // fake clock
 		empties(types.NamespacedName{Namespace: "default", Name: "another"})
 		away = nil
 		if _, err := b.applyBackend(t.Context(), after, has); err != nil || len(wrote) != 1 || len(wrote[0].Spec.Targets) > 0 || wrote[0].Annotations[v1alpha1.AnnotationHeldUntil] != "" {
@@ -89,7 +89,8 @@ func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
 	})
 }
 
-// An address that comes and goes while the cache still shows the group without one: what was seen to be taken isn't forgotten by that.
+// The agent must remember an observed address removal even if the stale cache shows an empty
+// TargetGroup.
 func TestAnAddressThatIsTakenAgainIsNotHeld(t *testing.T) {
 	b, hub := newAdapter(t)
 	var wrote []v1alpha1.TargetGroup
@@ -115,40 +116,40 @@ func TestAnAddressThatIsTakenAgainIsNotHeld(t *testing.T) {
 	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || did {
 		t.Fatalf("%v, wrote: %t", err, did)
 	}
-	// What was written in between comes to the cache only now.
+	// The cache now shows the earlier write that added the address.
 	has.Spec = BackendSpec(Backend(full, nil))
 	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || !did || len(wrote[0].Spec.Targets) > 0 {
 		t.Errorf("%v, wrote %+v", err, wrote)
 	}
 }
 
-// That an address was seen to be taken is forgotten with it back, and with its Service.
 func TestWhatWasSeenToBeTakenIsForgotten(t *testing.T) {
 	another := shown("3", "")
 	another.UID = "another"
 	r := &adapter{}
 	noted := func() bool { _, ok := r.emptied.Load(key); return ok }
 	for name, then := range map[string]func(){
-		"the address is back":         func() { r.turned(shown("2", ""), shown("3", "10.9.0.1")) },
-		"another Service of the name": func() { r.turned(shown("2", ""), another) },
-		"it is deleted": func() {
+		"the address is back": func() { r.turned(shown("2", ""), shown("3", "10.9.0.1")) },
+		"Service recreated":   func() { r.turned(shown("2", ""), another) },
+		"Service deleted": func() {
 			r.Observe(syncer.WatchEvent[*v1.Service]{Object: shown("2", ""), Type: syncer.Deleted})
 		},
-		"it is gone, and nobody saw it happen": func() {
+		"Service missing": func() {
 			r.Observe(syncer.WatchEvent[*v1.Service]{Object: shown("2", ""), Type: syncer.Missing})
 		},
 	} {
 		r.turned(shown("1", "10.9.0.1"), shown("2", ""))
 		if !noted() {
-			t.Fatal("what is taken isn't noted")
+			t.Fatal("address removal was not recorded")
 		}
 		if then(); noted() {
-			t.Errorf("%s: it is remembered", name)
+			t.Errorf("%s: address removal is still recorded", name)
 		}
 	}
 }
 
-// shown is the Service at a version, with the address that its status shows; empty: none.
+// serviceWithAddress returns a Service with the given resource version and optional ingress
+// address.
 func shown(version, address string) *v1.Service {
 	s := at(version)
 	s.Namespace, s.Name, s.UID = key.Namespace, key.Name, "u"

@@ -14,9 +14,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// The patches of a Service name its UID, so that none meets a later Service of the same name.
+// Each patch includes the Service's UID, so that it cannot apply to a recreated Service.
 
-// holdPatch puts finalizer and mark on a Service, and takes off the finalizer that it has from when it was served otherwise.
+// claimPatch adds the finalizer and owner annotation, and removes the finalizer of a previous
+// publish mode.
 func holdPatch(s *v1.Service, at Place) map[string]any {
 	meta := map[string]any{
 		"uid":         s.UID,
@@ -32,7 +33,7 @@ func holdPatch(s *v1.Service, at Place) map[string]any {
 	return map[string]any{"metadata": meta}
 }
 
-// unholdPatch takes both away; held is the finalizer, empty if none is ours.
+// releasePatch removes the owner annotation and the given finalizer, which may be empty.
 func unholdPatch(s *v1.Service, held string) map[string]any {
 	meta := map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationLoadBalancer: nil}}
 	if held != "" {
@@ -41,8 +42,8 @@ func unholdPatch(s *v1.Service, held string) map[string]any {
 	return map[string]any{"metadata": meta}
 }
 
-// publishPatch writes what the user reads, all at once: the API server takes annotations with a Service's status. A nil condition
-// is left as it is.
+// publishPatch sets the addresses and the condition in one patch. This works because the Service
+// status subresource also accepts annotations. A nil condition leaves the existing one unchanged.
 func publishPatch(s *v1.Service, at Place, ingress []v1.LoadBalancerIngress, condition *metav1.Condition) map[string]any {
 	meta, status := map[string]any{"uid": s.UID}, map[string]any{}
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublished]
@@ -61,8 +62,8 @@ func publishPatch(s *v1.Service, at Place, ingress []v1.LoadBalancerIngress, con
 	return map[string]any{"metadata": meta, "status": status}
 }
 
-// emptyPatch takes from a Service what publishPatch wrote there, with the addresses in its status where they are ours: another
-// controller's may have changed since they were read.
+// clearStatusPatch reverts publishPatch. It clears status.loadBalancer only if addresses is true,
+// because another controller may own that field.
 func emptyPatch(s *v1.Service, addresses bool) map[string]any {
 	status := map[string]any{"conditions": []any{map[string]any{"$patch": "delete", "type": ConditionProgrammed}}}
 	if addresses {
@@ -82,7 +83,8 @@ func rawPatch(patch map[string]any) (client.Patch, error) {
 	return client.RawPatch(types.StrategicMergePatchType, b), nil
 }
 
-// patch writes to a Service, and remembers it until the cache shows it. A Service that is gone is no error.
+// patch patches a Service and tracks the write until it reaches the cache. It ignores NotFound
+// errors.
 func (r *adapter) patch(ctx context.Context, s *v1.Service, what string, patch map[string]any) error {
 	p, err := rawPatch(patch)
 	if err != nil {
@@ -115,7 +117,7 @@ func (r *adapter) patched(s *v1.Service, what string, answer *v1.Service, err er
 	return nil
 }
 
-// empty takes our words out of a Service.
+// removeStatus removes the agent's condition and published addresses from s.
 func (r *adapter) empty(ctx context.Context, s *v1.Service, held string) error {
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublished]
 	ours := Showed(s, held)

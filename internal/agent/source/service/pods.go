@@ -65,7 +65,7 @@ func Programmed(l *clusterv1.LoadBalancer) bool {
 	return c != nil && c.Status == metav1.ConditionTrue
 }
 
-// WantPods is like Want, but the targets are the endpoints in the Service's EndpointSlices.
+// BuildForPods is like Build, but the targets are the endpoints in the Service's EndpointSlices.
 func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Wanted {
 	before := deref(existing).Spec
 	pods := ResolvePods(s, followRenamedPorts(s, before.Ports, from))
@@ -82,7 +82,7 @@ func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, fro
 		port := clusterv1.Port{Name: p.Name, Protocol: clusterv1.Protocol(protocol), Port: p.Port, TargetPort: pods.Ports[i]}
 		for _, old := range before.Ports {
 			if set != "" && old.Port == port.Port && old.Protocol == port.Protocol {
-				port.TargetPort = cmp.Or(port.TargetPort, old.TargetPort) // unresolved without Pods
+				port.TargetPort = cmp.Or(port.TargetPort, old.TargetPort) // keep the previous port while there are no Pods to resolve it
 				if port.TargetPort != old.TargetPort {
 					set = ""
 				}
@@ -189,7 +189,7 @@ type endpointState int
 
 const (
 	endpointReady       endpointState = iota
-	endpointTerminating               // and still serving
+	endpointTerminating               // terminating but still serving
 	endpointStopping                  // terminating and no longer serving
 )
 

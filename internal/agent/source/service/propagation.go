@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// propagation measures how long what a user did to a Service took until the proxies served it so: both as this process saw
-// it, by its own clock. What it didn't see begin is not measured: what was there when it started, or came while it was away.
-// A Service that is changed again before it is served counts once, from the first change. It is safe for concurrent use.
+// propagation measures the time from observing a Service change to observing that the proxies
+// applied it. Changes made while the agent was down are not measured. Overlapping changes count
+// once, from the first. It is safe for concurrent use.
 type propagation struct {
 	observe func(event string, took time.Duration)
 
@@ -22,17 +22,17 @@ type propagation struct {
 	changes map[types.NamespacedName]change
 }
 
-// change is what a user did and the proxies may not serve yet.
+// change is a Service change that the proxies may not have applied yet.
 type change struct {
 	event string
 	seen  time.Time
-	// version of the Service that has it all.
+	// version is the resource version of the latest change.
 	version string
-	// written: the hub was told something of it. Else there was nothing to tell, and nothing to measure.
+	// written is true if the change caused a write to the hub. Other changes are not measured.
 	written bool
 }
 
-// Events that are measured.
+// Values of the metric's event label.
 const (
 	eventCreated = "created"
 	eventChanged = "changed"
@@ -42,7 +42,7 @@ func newPropagation(observe func(event string, took time.Duration)) *propagation
 	return &propagation{observe: observe, changes: map[types.NamespacedName]change{}}
 }
 
-// seen notes that a user did something, which the Service has in this version.
+// start records a Service change at the given resource version.
 func (p *propagation) seen(key types.NamespacedName, event, version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +54,7 @@ func (p *propagation) seen(key types.NamespacedName, event, version string) {
 	p.changes[key] = c
 }
 
-// wrote notes that the hub was told.
+// markWritten records that the change was written to the hub.
 func (p *propagation) wrote(key types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,13 +64,13 @@ func (p *propagation) wrote(key types.NamespacedName) {
 	}
 }
 
-// served ends the measurement: the proxies serve the Service as it stands in this version.
+// finish ends the measurement when the proxies have applied the given version of the Service.
 func (p *propagation) served(key types.NamespacedName, version string) {
 	p.mu.Lock()
 	c, known := p.changes[key]
 	if known && syncer.Older(version, c.version) {
 		p.mu.Unlock()
-		return // it was changed since
+		return // a newer change is still pending
 	}
 	delete(p.changes, key)
 	p.mu.Unlock()
@@ -79,19 +79,19 @@ func (p *propagation) served(key types.NamespacedName, version string) {
 	}
 }
 
-// forget ends it too: it is refused, or not ours any more.
+// forget discards the measurement of a Service that was rejected or is no longer managed.
 func (p *propagation) forget(key types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.changes, key)
 }
 
-// byUser tells a change of what a Service wants from one of its status, or of our finalizer and mark.
+// changedByUser reports whether an update changed the spec or the user's annotations.
 func byUser(before, after *v1.Service) bool {
 	return !equality.Semantic.DeepEqual(before.Spec, after.Spec) || !maps.Equal(wishes(before), wishes(after))
 }
 
-// wishes are a Service's annotations without those that we write.
+// userAnnotations returns the annotations of s, except those that the agent writes.
 func wishes(s *v1.Service) map[string]string {
 	w := maps.Clone(s.Annotations)
 	delete(w, v1alpha1.AnnotationLoadBalancer)

@@ -25,14 +25,14 @@ func TestPropagation(t *testing.T) {
 			p.served(web, "7")
 			p.served(web, "7")
 		}, []string{eventCreated}},
-		{"two changes before it is served are one", func(p *propagation) {
+		{"overlapping changes count once", func(p *propagation) {
 			p.seen(web, eventCreated, "7")
 			p.wrote(web)
 			p.seen(web, eventChanged, "7")
 			p.wrote(web)
 			p.served(web, "7")
 		}, []string{eventCreated}},
-		{"each is one if served between", func(p *propagation) {
+		{"sequential changes count separately", func(p *propagation) {
 			p.seen(web, eventCreated, "7")
 			p.wrote(web)
 			p.served(web, "7")
@@ -40,23 +40,23 @@ func TestPropagation(t *testing.T) {
 			p.wrote(web)
 			p.served(web, "7")
 		}, []string{eventCreated, eventChanged}},
-		{"a change that came while the Service was looked at isn't served yet", func(p *propagation) {
+		{"change during reconcile is pending", func(p *propagation) {
 			p.seen(web, eventCreated, "7")
 			p.wrote(web)
 			p.seen(web, eventChanged, "8")
 			p.served(web, "7")
 		}, nil},
-		{"but in the end", func(p *propagation) {
+		{"change during reconcile finishes later", func(p *propagation) {
 			p.seen(web, eventCreated, "7")
 			p.wrote(web)
 			p.seen(web, eventChanged, "8")
 			p.served(web, "7")
 			p.served(web, "9")
 		}, []string{eventCreated}},
-		{"a change that the hub needn't know is none", func(p *propagation) { p.seen(web, eventChanged, "7"); p.served(web, "7") }, nil},
-		{"one that nobody saw is none", func(p *propagation) { p.wrote(web); p.served(web, "7") }, nil},
-		{"nor one that is refused", func(p *propagation) { p.seen(web, eventChanged, "7"); p.wrote(web); p.forget(web); p.served(web, "7") }, nil},
-		{"of another Service", func(p *propagation) {
+		{"change without a hub write", func(p *propagation) { p.seen(web, eventChanged, "7"); p.served(web, "7") }, nil},
+		{"unobserved change", func(p *propagation) { p.wrote(web); p.served(web, "7") }, nil},
+		{"rejected change", func(p *propagation) { p.seen(web, eventChanged, "7"); p.wrote(web); p.forget(web); p.served(web, "7") }, nil},
+		{"different Service", func(p *propagation) {
 			p.seen(web, eventChanged, "7")
 			p.wrote(web)
 			p.served(types.NamespacedName{Namespace: "default", Name: "api"}, "7")
@@ -82,11 +82,11 @@ func TestByUser(t *testing.T) {
 		change func(*v1.Service)
 		want   bool
 	}{
-		"port":       {func(s *v1.Service) { s.Spec.Ports[0].Port = 81 }, true},
-		"annotation": {func(s *v1.Service) { s.Annotations = map[string]string{"a": "b"} }, true},
-		"status":     {func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}} }, false},
-		"our mark":   {func(s *v1.Service) { s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: "x"} }, false},
-		"finalizer":  {func(s *v1.Service) { s.Finalizers = []string{"x"}; s.ResourceVersion = "7" }, false},
+		"port":             {func(s *v1.Service) { s.Spec.Ports[0].Port = 81 }, true},
+		"annotation":       {func(s *v1.Service) { s.Annotations = map[string]string{"a": "b"} }, true},
+		"status":           {func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1"}} }, false},
+		"owner annotation": {func(s *v1.Service) { s.Annotations = map[string]string{v1alpha1.AnnotationLoadBalancer: "x"} }, false},
+		"finalizer":        {func(s *v1.Service) { s.Finalizers = []string{"x"}; s.ResourceVersion = "7" }, false},
 	} {
 		after := s.DeepCopy()
 		test.change(after)

@@ -23,7 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// fakes are a tenant's cluster with one Service, and a hub that lost everything, fails its first writes and loses the next.
+// newFakeClients returns a tenant cluster with one Service and an empty hub. The hub fails the
+// given number of writes, and then silently drops one.
 func fakes(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -41,7 +42,7 @@ func fakes(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 		Apply: func(ctx context.Context, c client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 			switch fails--; {
 			case fails >= 0:
-				return errors.New("away")
+				return errors.New("unreachable")
 			case fails == -1:
 				return nil
 			}
@@ -99,20 +100,20 @@ func TestAnEpochIsNotedOnceTheHubHasEverything(t *testing.T) {
 				&v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: v1alpha1.TargetsNodes + "-0"}},
 			} {
 				if err := hub.Get(t.Context(), client.ObjectKeyFromObject(o), o); err != nil {
-					t.Errorf("noted before it was there: %v", err)
+					t.Errorf("epoch was recorded before the object existed: %v", err)
 				}
 			}
 		}
 		if err := e.Start(t.Context()); err != nil || noted != 1 || e.bond.noted.Load() != 2 {
-			t.Errorf("noted %d times, epoch %d, %v", noted, e.bond.noted.Load(), err)
+			t.Errorf("got %d callbacks, epoch %d, error %v; want 1, 2, nil", noted, e.bond.noted.Load(), err)
 		}
 		if err := e.Start(t.Context()); err != nil || noted != 1 {
-			t.Errorf("an epoch that is noted is noted again: %v", err)
+			t.Errorf("second Start was not a no-op: %v", err)
 		}
 	})
 }
 
-// What the hub refuses for what it says, or because there are as many as may be, isn't waited for; all else is, ever more slowly.
+// Invalid and over-quota objects do not block a resync. Other errors are retried with backoff.
 func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 	some := schema.GroupResource{Resource: "some"}
 	full := apierrors.NewForbidden(some, "x", errors.New("exceeded quota: fairlead, requested: count/some=1, used: count/some=12, limited: count/some=12"))
@@ -121,12 +122,12 @@ func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 		err        error
 		noted      int64
 	}{
-		{"no more LoadBalancers", "LoadBalancer", full, 2},
-		{"no more TargetGroups", "TargetGroup", full, 2},
+		{"LoadBalancer quota exceeded", "LoadBalancer", full, 2},
+		{"TargetGroup quota exceeded", "TargetGroup", full, 2},
 		{"an invalid LoadBalancer", "LoadBalancer", apierrors.NewInvalid(schema.GroupKind{}, "x", nil), 2},
-		{"a quota that isn't counted yet", "LoadBalancer", apierrors.NewForbidden(some, "x", errors.New("status unknown for quota: fairlead")), 0},
-		{"no right to", "TargetGroup", apierrors.NewForbidden(some, "x", errors.New("no")), 0},
-		{"an API server that is away", "LoadBalancer", errors.New("away"), 0},
+		{"quota status unknown", "LoadBalancer", apierrors.NewForbidden(some, "x", errors.New("status unknown for quota: fairlead")), 0},
+		{"forbidden", "TargetGroup", apierrors.NewForbidden(some, "x", errors.New("no")), 0},
+		{"hub unreachable", "LoadBalancer", errors.New("unreachable"), 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,10 +150,10 @@ func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
 				if err := e.Start(ctx); err != nil || e.bond.noted.Load() != c.noted {
-					t.Errorf("noted epoch %d, %v", e.bond.noted.Load(), err)
+					t.Errorf("got synced epoch %d, error %v", e.bond.noted.Load(), err)
 				}
 				if tries < 1 || tries > 70 || c.noted == 0 && tries < 60 {
-					t.Errorf("%d tries in an hour", tries)
+					t.Errorf("unexpected number of attempts in an hour: %d", tries)
 				}
 			})
 		})
@@ -168,15 +169,15 @@ func TestWhatBreaksABond(t *testing.T) {
 	}{
 		{"nothing", b.seen, nil},
 		{"the Tenant's binding was lost", seen{clusterUID: "c", hubUID: "h", epoch: 2}, nil},
-		{"the hub doesn't say who it is", seen{clusterUID: "c", bound: "c", epoch: 2}, nil},
-		{"a hub that knows less of epochs", seen{clusterUID: "c", hubUID: "h", bound: "c"}, nil},
-		{"another cluster of the tenant", seen{clusterUID: "x", hubUID: "h", bound: "c", epoch: 2}, errOtherCluster},
-		{"bound to another", seen{clusterUID: "c", hubUID: "h", bound: "x", epoch: 2}, errOtherTenant},
-		{"another hub", seen{clusterUID: "c", hubUID: "x", bound: "c", epoch: 2}, errOtherHub},
+		{"hub UID unknown", seen{clusterUID: "c", bound: "c", epoch: 2}, nil},
+		{"older epoch", seen{clusterUID: "c", hubUID: "h", bound: "c"}, nil},
+		{"tenant cluster replaced", seen{clusterUID: "x", hubUID: "h", bound: "c", epoch: 2}, errOtherCluster},
+		{"Tenant rebound", seen{clusterUID: "c", hubUID: "h", bound: "x", epoch: 2}, errOtherTenant},
+		{"hub replaced", seen{clusterUID: "c", hubUID: "x", bound: "c", epoch: 2}, errOtherHub},
 		{"a new epoch", seen{clusterUID: "c", hubUID: "h", bound: "c", epoch: 3}, errNewEpoch},
 	} {
 		if got := b.broken(c.now); !errors.Is(got, c.want) {
-			t.Errorf("%s: %v, wanted %v", c.name, got, c.want)
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }

@@ -18,13 +18,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// checked waits until the group of Nodes is checked so, and so many are in it.
+// waitForHealthCheck waits until the Node TargetGroup has the given health check and number of
+// targets.
 func (w *world) checked(kind clusterv1.HealthCheckType, port int32, targets int) *v1alpha1.TargetGroup {
 	w.Helper()
 	return w.checkedIn(soon, kind, port, targets)
 }
 
-// checkedIn is checked with another bound of the wait.
+// waitForHealthCheckWithin is like waitForHealthCheck with a custom timeout.
 func (w *world) checkedIn(most time.Duration, kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
 	w.Helper()
 	poll.Eventually(w, most, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
@@ -34,17 +35,18 @@ func (w *world) checkedIn(most time.Duration, kind clusterv1.HealthCheckType, po
 		}
 		c := g.Spec.HealthCheck
 		if c == nil || c.Type != kind || c.Port != port || len(g.Spec.Targets) != targets {
-			return fmt.Errorf("%d, by %+v", len(g.Spec.Targets), c)
+			return fmt.Errorf("got %d targets and health check %+v", len(g.Spec.Targets), c)
 		}
 		if by := g.CheckedByPort(); (by != "") != (kind == clusterv1.HealthCheckTCP) {
-			return fmt.Errorf("the reason is %q", by)
+			return fmt.Errorf("unexpected fallback annotation %q", by)
 		}
 		return nil
 	})
 	return g
 }
 
-// A cluster without kube-proxy: its nodes refuse at its health's port. They are checked otherwise, until they have one.
+// Nodes that refuse connections to kube-proxy's health port get TCP checks until kube-proxy
+// appears.
 func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 	w := newWorld(t)
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
@@ -63,7 +65,7 @@ func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 	w.health("0/2", sick("n1", "n2"))
 	w.checked(clusterv1.HealthCheckTCP, 0, 2)
 	if note := w.told(v1alpha1.ReasonCheckedByPort); !strings.Contains(note, "10256") {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
 	groups := 0
 	for _, x := range count.writes() {
@@ -72,10 +74,10 @@ func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 		}
 	}
 	if groups != 1 {
-		t.Errorf("%d writes of groups", groups)
+		t.Errorf("got %d TargetGroup writes, want 1", groups)
 	}
 
-	// It lasts: for new nodes, for the next agent, and against who changes it.
+	// The fallback survives new Nodes, an agent restart and manual edits of the TargetGroup.
 	w.health("3/3", "[]")
 	w.addNode("n3", "127.97.32.3")
 	w.checked(clusterv1.HealthCheckTCP, 0, 3)
@@ -104,19 +106,19 @@ func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 			}
 		})
 	}
-	w.checkedIn(2*soon, clusterv1.HealthCheckHTTP, 10256, 4) // a rest and three rounds take 50 s
-	w.eventually("an event that says so", func(ctx context.Context) error {
+	w.checkedIn(2*soon, clusterv1.HealthCheckHTTP, 10256, 4) // switching back takes up to 50s
+	w.eventually("the recovery event", func(ctx context.Context) error {
 		list := &eventsv1.EventList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(metav1.NamespaceDefault)); err != nil {
 			return err
 		}
 		var notes []string
 		for _, e := range list.Items {
-			if e.Reason == clusterv1.ReasonAsExpected && strings.Contains(e.Note, "tell their health again") {
+			if e.Reason == clusterv1.ReasonAsExpected && strings.Contains(e.Note, "use kube-proxy again") {
 				return nil
 			}
 			notes = append(notes, e.Note)
 		}
-		return fmt.Errorf("they say %q", notes)
+		return fmt.Errorf("got event notes %q", notes)
 	})
 }

@@ -26,16 +26,16 @@ func TestUnwell(t *testing.T) {
 	}{
 		{"none", nil, ""},
 		{"empty", []*v1alpha1.TargetGroup{group(0)}, ""},
-		{"well", []*v1alpha1.TargetGroup{group(2)}, ""},
-		{"one is well", []*v1alpha1.TargetGroup{group(2, sick("a", "refused"))}, ""},
-		{"one of another group is well", []*v1alpha1.TargetGroup{group(1, sick("a", "refused")), group(1)}, ""},
+		{"all healthy", []*v1alpha1.TargetGroup{group(2)}, ""},
+		{"one healthy", []*v1alpha1.TargetGroup{group(2, sick("a", "refused"))}, ""},
+		{"healthy target in another group", []*v1alpha1.TargetGroup{group(1, sick("a", "refused")), group(1)}, ""},
 		{"all drain", []*v1alpha1.TargetGroup{group(1, drains)}, ""},
-		{"all are sick", []*v1alpha1.TargetGroup{group(2, sick("a", "refused"), sick("b", "")), group(0)}, "no target passes its health check (a: refused; b)"},
-		{"sick but for one that drains", []*v1alpha1.TargetGroup{group(2, sick("a", "refused"), drains)}, "no target passes its health check (a: refused)"},
-		{"many", []*v1alpha1.TargetGroup{group(4, sick("a", "x"), sick("b", "y"), sick("c", "z"), sick("d", "z"))}, "no target passes its health check (a: x; b: y; and 2 more)"},
+		{"all unhealthy", []*v1alpha1.TargetGroup{group(2, sick("a", "refused"), sick("b", "")), group(0)}, "no Node passes its health check (a: refused; b)"},
+		{"unhealthy or draining", []*v1alpha1.TargetGroup{group(2, sick("a", "refused"), drains)}, "no Node passes its health check (a: refused)"},
+		{"many", []*v1alpha1.TargetGroup{group(4, sick("a", "x"), sick("b", "y"), sick("c", "z"), sick("d", "z"))}, "no Node passes its health check (a: x; b: y; and 2 more)"},
 	} {
 		if got, _ := node.Unwell(c.groups); got != c.want {
-			t.Errorf("%s: %q, wanted %q", c.name, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }

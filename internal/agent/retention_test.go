@@ -18,29 +18,29 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// force takes a Service away past its finalizer.
+// forceDelete removes a Service's finalizers and deletes it.
 func (w *world) force(name string) {
 	w.Helper()
 	w.patch(name, `{"metadata":{"finalizers":null}}`)
 	w.delete(name)
 }
 
-// held waits until a LoadBalancer is held for about a day.
+// waitForRetained waits until a LoadBalancer has a retention deadline about 24 hours away.
 func (w *world) held(name string) *clusterv1.LoadBalancer {
 	w.Helper()
-	return w.loadBalancerThat(name, "is held", func(l *clusterv1.LoadBalancer) error {
+	return w.loadBalancerThat(name, "is retained", func(l *clusterv1.LoadBalancer) error {
 		until, err := time.Parse(time.RFC3339, l.Annotations[v1alpha1.AnnotationHeldUntil])
 		if err != nil {
 			return err
 		}
 		if lasts := time.Until(until); l.DeletionTimestamp != nil || lasts < 23*time.Hour || lasts > 25*time.Hour {
-			return fmt.Errorf("for %s, deleted %v", lasts, l.DeletionTimestamp)
+			return fmt.Errorf("retained for %s, deletionTimestamp %v", lasts, l.DeletionTimestamp)
 		}
 		return nil
 	})
 }
 
-// heldUntil is a person's word.
+// setRetainUntil overrides an object's retention deadline, as an administrator would.
 func (w *world) heldUntil(o client.Object, at time.Time) {
 	w.Helper()
 	p := `{"metadata":{"annotations":{"fairlead.dev/held-until":"` + at.UTC().Format(time.RFC3339) + `"}}}`
@@ -55,7 +55,7 @@ func TestWhatNobodyWasSeenToDeleteIsHeldForADay(t *testing.T) {
 	for _, name := range []string{"seen", "back", "lost"} {
 		w.says(name, clusterv1.ReasonProgrammed)
 	}
-	// Forced, but seen: that is a deletion.
+	// A forced deletion that the agent observes deletes the LoadBalancer immediately.
 	w.force("seen")
 	w.gone("seen")
 	w.stop()
@@ -64,25 +64,26 @@ func TestWhatNobodyWasSeenToDeleteIsHeldForADay(t *testing.T) {
 	w.start()
 	back := w.held("back")
 	lost := w.held("lost")
-	if note := w.told(service.ReasonServicesMissing); !strings.Contains(note, "nobody was seen to delete") {
-		t.Errorf("the event says %q", note)
+	if note := w.told(service.ReasonServicesMissing); !strings.Contains(note, "without an observed deletion") {
+		t.Errorf("unexpected event note %q", note)
 	}
 	w.create("back")
 	w.published("back")
-	l := w.loadBalancerThat("back", "is held no more", func(l *clusterv1.LoadBalancer) error {
+	l := w.loadBalancerThat("back", "is no longer retained", func(l *clusterv1.LoadBalancer) error {
 		if l.Annotations[v1alpha1.AnnotationHeldUntil] != "" {
-			return errors.New("it is")
+			return errors.New("still retained")
 		}
 		return nil
 	})
 	if l.UID != back.UID {
-		t.Error("it was made anew")
+		t.Error("the LoadBalancer was recreated")
 	}
 	w.heldUntil(lost, time.Now())
 	w.lbGone("lost")
 }
 
-// A cluster that is restored while the agent runs lists less than it had.
+// A Service that is lost in a restore of the tenant cluster gets its address back when it is
+// recreated.
 func TestWhatARestoredClusterLacksIsHeld(t *testing.T) {
 	w := newWorld(t)
 	w.addNode("n1", "10.0.0.1")
@@ -96,7 +97,7 @@ func TestWhatARestoredClusterLacksIsHeld(t *testing.T) {
 	w.held("since")
 	w.create("since")
 	if s := w.published("since"); s.Status.LoadBalancer.Ingress[0].IP != address {
-		t.Errorf("it had %s, and has %+v", address, s.Status.LoadBalancer)
+		t.Errorf("address changed from %s to %+v", address, s.Status.LoadBalancer)
 	}
 }
 
@@ -112,15 +113,15 @@ func TestNodesThatNobodyWasSeenToDeleteStayTargets(t *testing.T) {
 	}
 	w.start()
 	w.told(syncer.ReasonNodesMissing)
-	w.addNode("n1", "10.0.0.11") // another under the old name
+	w.addNode("n1", "10.0.0.11") // a new Node with the same name
 	w.group("nodes-0", "n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
-	// Seen to be deleted: gone at once.
+	// An observed deletion removes the target immediately.
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
 	w.group("nodes-0", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.heldUntil(g, time.Now())
 	w.group("nodes-0")
-	// The time goes with the hold, so that the next one is as long.
+	// The expired deadline must be removed, so that the next retention lasts the full period.
 	lasts := func(what string, least, most time.Duration) {
 		t.Helper()
 		w.eventually(what, func(ctx context.Context) error {
@@ -132,17 +133,17 @@ func TestNodesThatNobodyWasSeenToDeleteStayTargets(t *testing.T) {
 				left = time.Until(until)
 			}
 			if left < least || left > most {
-				return fmt.Errorf("held until %q", g.Annotations[v1alpha1.AnnotationHeldUntil])
+				return fmt.Errorf("got deadline %q", g.Annotations[v1alpha1.AnnotationHeldUntil])
 			}
 			return nil
 		})
 	}
-	lasts("no time on the TargetGroup", 0, 0)
+	lasts("the retention deadline to be removed", 0, 0)
 	w.addNode("n4", "10.0.0.4")
 	w.group("nodes-0", "n4/10.0.0.4/Serving")
 	w.stop()
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n4"}}))
 	w.start()
-	lasts("a hold of a day", 23*time.Hour, 25*time.Hour)
+	lasts("a 24h retention deadline", 23*time.Hour, 25*time.Hour)
 	w.group("nodes-0", "n4/10.0.0.4/Serving")
 }

@@ -11,7 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// answersOf reads one letter a Node: well, sick, refused, silent as ".".
+// parseResults parses one character per Node: w is Healthy, s is Unhealthy, r is ConnectionRefused
+// and "." is NoResponse.
 func answersOf(s string) (out []node.Answer) {
 	for _, x := range s {
 		out = append(out, map[rune]node.Answer{'w': node.Well, 's': node.Sick, 'r': node.Refused, '.': node.Silent}[x])
@@ -29,7 +30,7 @@ func TestOther(t *testing.T) {
 		{node.ByHealthz, 3, "rrr", true},
 		{node.ByHealthz, 3, "rrs", false},
 		{node.ByHealthz, 3, "rrw", false},
-		{node.ByHealthz, 3, "rr.", false}, // silence decides nothing
+		{node.ByHealthz, 3, "rr.", false}, // a timeout is inconclusive
 		{node.ByHealthz, 3, "rr", false},
 		{node.ByHealthz, 3, "...", false},
 		{node.ByHealthz, 0, "", false},
@@ -40,7 +41,7 @@ func TestOther(t *testing.T) {
 		{node.ByPort, 4, "wwrr", false},
 		{node.ByPort, 3, "ww", true},
 		{node.ByPort, 3, "w.w", true},
-		{node.ByPort, 2, "w.", true}, // the other one died: it would keep the way for ever
+		{node.ByPort, 2, "w.", true}, // a dead Node must not prevent switching back
 		{node.ByPort, 2, "w", true},
 		{node.ByPort, 3, "w.r", false},
 		{node.ByPort, 3, "w.s", false},
@@ -56,7 +57,7 @@ func TestOther(t *testing.T) {
 func TestAsked(t *testing.T) {
 	yes, no := true, false
 	ready := v1alpha1.Target{UID: "ready", Addresses: []string{"10.0.0.1"}, Ready: &yes}
-	silent := v1alpha1.Target{UID: "nothing", Addresses: []string{"10.0.0.2"}} // says nothing of that
+	silent := v1alpha1.Target{UID: "nothing", Addresses: []string{"10.0.0.2"}} // readiness is unset
 	dead := v1alpha1.Target{UID: "dead", Addresses: []string{"10.0.0.3"}, Ready: &no}
 	held := v1alpha1.Target{UID: "held", Addresses: []string{"10.0.0.4"}, Ready: &yes}
 	drains := v1alpha1.Target{UID: "drains", Addresses: []string{"10.0.0.5"}, Ready: &yes, State: v1alpha1.TargetDraining}
@@ -68,7 +69,7 @@ func TestAsked(t *testing.T) {
 		{nil, ""},
 		{[][]v1alpha1.Target{{ready, dead, held, drains, bare}, {silent}}, "10.0.0.1 10.0.0.2"},
 		{[][]v1alpha1.Target{{dead, drains}, {held, ready}}, "10.0.0.1"},
-		{[][]v1alpha1.Target{{dead, drains, bare}, {held}}, "10.0.0.3 10.0.0.4"}, // none is ready: all are asked
+		{[][]v1alpha1.Target{{dead, drains, bare}, {held}}, "10.0.0.3 10.0.0.4"}, // without ready Nodes, the others are probed
 	} {
 		var groups []*v1alpha1.TargetGroup
 		for _, targets := range c.groups {
@@ -80,14 +81,14 @@ func TestAsked(t *testing.T) {
 	}
 }
 
-// What is settled after some answers is what all of them say; and after all of them it is settled.
+// An outcome that is settled early must equal the outcome for all results.
 func TestOtherIsSettledForGood(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		present := rapid.SampledFrom([]node.Way{node.ByHealthz, node.ByPort}).Draw(t, "present")
 		all := answersOf(rapid.StringOfN(rapid.RuneFrom([]rune("wsr.rrww")), 0, 9, -1).Draw(t, "answers"))
 		want, settled := node.Other(present, len(all), all)
 		if !settled {
-			t.Fatal("all have answered, and it isn't settled")
+			t.Fatal("outcome is not settled after all results")
 		}
 		for i := range all {
 			if other, settled := node.Other(present, len(all), all[:i]); settled && other != want {
@@ -97,7 +98,8 @@ func TestOtherIsSettledForGood(t *testing.T) {
 	})
 }
 
-// Each letter is a round that is for the other way, or not; the way is the one after it.
+// In rounds, y favors a mode change and n does not. want has the mode after each round: h for
+// ByHealthz, p for ByPort.
 func TestRounds(t *testing.T) {
 	for _, c := range []struct{ rounds, want string }{
 		{"yyy", "hhp"},
@@ -133,11 +135,11 @@ func TestRounds(t *testing.T) {
 	k.Round(node.ByHealthz, true, now)
 	k.Forget()
 	if way := k.Round(node.ByHealthz, true, now); way != node.ByHealthz || k.Wait(now) != node.Pause {
-		t.Errorf("what was forgotten counts: %s, %s", way, k.Wait(now))
+		t.Errorf("rounds before Reset still count: mode %s, wait %s", way, k.Wait(now))
 	}
 }
 
-// The next agent goes on as the groups say.
+// A restarted agent recovers the check mode from the TargetGroups.
 func TestWayOf(t *testing.T) {
 	group := func(index int, way node.Way) *v1alpha1.TargetGroup {
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: node.GroupName(index)}, Spec: node.Place(nil, nil, way)[0]}
@@ -160,12 +162,12 @@ func TestWayOf(t *testing.T) {
 		{"none", nil, node.ByHealthz},
 		{"the default", []*v1alpha1.TargetGroup{group(0, node.ByHealthz)}, node.ByHealthz},
 		{"both", []*v1alpha1.TargetGroup{group(1, node.ByPort), group(0, node.ByPort)}, node.ByPort},
-		{"stopped in between", []*v1alpha1.TargetGroup{group(1, node.ByHealthz), group(0, node.ByPort)}, node.ByPort},
-		{"stopped in between, the other way", []*v1alpha1.TargetGroup{group(0, node.ByHealthz), group(1, node.ByPort)}, node.ByHealthz},
-		{"the first is gone", []*v1alpha1.TargetGroup{group(2, node.ByPort)}, node.ByPort},
-		{"a check that nobody gave a reason for", []*v1alpha1.TargetGroup{bare}, node.ByHealthz},
-		{"a reason without the check", []*v1alpha1.TargetGroup{annotated}, node.ByHealthz},
-		{"another group", []*v1alpha1.TargetGroup{other}, node.ByHealthz},
+		{"interrupted switch to ByPort", []*v1alpha1.TargetGroup{group(1, node.ByHealthz), group(0, node.ByPort)}, node.ByPort},
+		{"interrupted switch to ByHealthz", []*v1alpha1.TargetGroup{group(0, node.ByHealthz), group(1, node.ByPort)}, node.ByHealthz},
+		{"group 0 missing", []*v1alpha1.TargetGroup{group(2, node.ByPort)}, node.ByPort},
+		{"TCP check without annotation", []*v1alpha1.TargetGroup{bare}, node.ByHealthz},
+		{"annotation without TCP check", []*v1alpha1.TargetGroup{annotated}, node.ByHealthz},
+		{"unrelated group", []*v1alpha1.TargetGroup{other}, node.ByHealthz},
 	} {
 		if way := node.WayOf(c.groups); way != c.want {
 			t.Errorf("%s: %s", c.name, way)

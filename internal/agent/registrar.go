@@ -19,15 +19,16 @@ import (
 )
 
 const (
-	// contactFirst and contactMost are the pauses between two looks at a Tenant that isn't ours yet.
+	// These constants bound the backoff while the agent waits for its Tenant to be bound to this
+	// cluster.
 	contactFirst = 50 * time.Millisecond
 	contactMost  = 5 * time.Second
-	// keptFor is how long an answer is believed beside those that come after it.
+	// responseTTL is how long a successful response is reused while other requests are retried.
 	keptFor = 10 * time.Second
 )
 
-// Contact sees to it that the agent's cluster is the one that its Tenant is bound to, before anything else is written.
-// It reads from the API servers themselves, and keeps no cache. It is safe for concurrent use.
+// Registrar verifies that the Tenant is bound to the agent's cluster before the agent syncs any
+// object. It reads directly from the API servers and is safe for concurrent use.
 type Contact struct {
 	tenant, hub                     client.Client
 	namespace, tenantName, instance string
@@ -35,7 +36,7 @@ type Contact struct {
 	why                             atomic.Pointer[string]
 }
 
-// NewContact returns one that has asked nobody yet.
+// NewRegistrar returns a Registrar. It does not contact the API servers.
 func NewContact(o Options) (*Contact, error) {
 	live := client.Options{Scheme: o.Scheme}
 	var err error
@@ -44,15 +45,15 @@ func NewContact(o Options) (*Contact, error) {
 	}
 	c := &Contact{namespace: o.HubNamespace, tenantName: o.TenantName, instance: o.Instance, log: o.Logger}
 	if c.tenant, err = client.New(apiretry.WithRetryAfter(o.Tenant), live); err != nil {
-		return nil, fmt.Errorf("making the tenant's client: %w", err)
+		return nil, fmt.Errorf("creating tenant cluster client: %w", err)
 	}
 	if c.hub, err = client.New(apiretry.WithRetryAfter(o.Hub), live); err != nil {
-		return nil, fmt.Errorf("making the hub's client: %w", err)
+		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
 	return c, nil
 }
 
-// Why says what the agent waits for before it writes anything; empty: nothing.
+// WaitReason returns the reason why registration is blocked, or "" if it is not.
 func (c *Contact) Why() string {
 	if why := c.why.Load(); why != nil {
 		return *why
@@ -60,11 +61,11 @@ func (c *Contact) Why() string {
 	return ""
 }
 
-// Await returns once the hub says that the Tenant is this cluster's, which the manager does at the first contact. A Tenant
-// that is another cluster's is waited for: the hub's operator may bind it anew. It fails when ctx ends only.
+// Register blocks until the Tenant is bound to this cluster. The manager binds a Tenant to the
+// first cluster that connects. If it is bound to another cluster, Register waits for an
+// administrator to rebind it. It fails only when ctx is done.
 //
-// Where only some requests are answered, what was answered is kept, and what wasn't is asked for again soon. As long as
-// nothing is, it asks ever more slowly.
+// Failed requests are retried with exponential backoff, which resets whenever a request succeeds.
 func (c *Contact) Await(ctx context.Context) (*Bond, error) {
 	wait, asked, look := contactFirst, map[string]time.Time{}, &look{}
 	for {
@@ -87,15 +88,15 @@ func (c *Contact) Await(ctx context.Context) (*Bond, error) {
 	}
 }
 
-// meet goes on with a look, and asks for the Tenant where it isn't ours. b is nil until all is well; further tells that an API
-// server answered something, so that what is lacking may be had soon.
+// tryRegister makes one registration attempt, and returns a nil Session if it must be retried.
+// progressed reports whether a request succeeded, in which case the caller should retry soon.
 func (c *Contact) meet(ctx context.Context, l *look, asked map[string]time.Time) (b *Bond, further bool) {
 	before := l.answers
 	s, err := c.goOn(ctx, l)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		c.waits(ctx, fmt.Sprintf("waiting for both API servers, and for Tenant %s: %v", c.tenantName, err))
+		c.waits(ctx, fmt.Sprintf("waiting to read Tenant %s and the cluster UIDs: %v", c.tenantName, err))
 	case s.bound == s.clusterUID:
 		if b, err = c.bond(ctx, s); err == nil {
 			return b, false
@@ -108,11 +109,12 @@ func (c *Contact) meet(ctx context.Context, l *look, asked map[string]time.Time)
 	return nil, l.answers > before
 }
 
-// ask tells the hub that this cluster wants the Tenant: as the first, or against another. asked is when it last did, by
-// the cluster that the Tenant was bound to. It returns whether it did now.
+// requestBinding writes this cluster's UID to the agent's Lease, at most once per leasePeriod, and
+// reports whether it did. requested holds the time of the last request, keyed by the UID that the
+// Tenant was bound to.
 func (c *Contact) ask(ctx context.Context, s seen, asked map[string]time.Time) (did bool) {
 	if s.bound == "" {
-		c.waits(ctx, fmt.Sprintf("waiting for the hub's manager to bind Tenant %s to this cluster, %s", c.tenantName, s.clusterUID))
+		c.waits(ctx, fmt.Sprintf("waiting for the manager in the hub to bind Tenant %s to this cluster (UID %s)", c.tenantName, s.clusterUID))
 	} else {
 		c.refused(ctx, s)
 	}
@@ -126,53 +128,54 @@ func (c *Contact) ask(ctx context.Context, s seen, asked map[string]time.Time) (
 		err = refusedOnLease(ctx, c.hub, c.namespace, s.clusterUID)
 	}
 	if err != nil {
-		c.log.Warn("the hub can't be asked for the Tenant", "tenant", c.tenantName, "err", err)
+		c.log.Warn("failed to request binding of the Tenant to this cluster", "tenant", c.tenantName, "err", err)
 		return false
 	}
 	asked[s.bound] = time.Now()
 	return true
 }
 
-// refused tells the people of this cluster that the Tenant is another's.
+// reportMismatch emits an event in the tenant cluster when the Tenant is bound to another cluster.
 func (c *Contact) refused(ctx context.Context, s seen) {
-	why := fmt.Sprintf("Tenant %s is bound to cluster %s, and this is cluster %s: nothing is written. Give this cluster a Tenant of its own; or, if it replaces the other, "+
-		"have the hub's operator run: kubectl annotate tenant %s --overwrite %s=%s", c.tenantName, s.bound, s.clusterUID, c.tenantName, v1alpha1.AnnotationClusterUID, s.clusterUID)
+	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. Use a separate Tenant for this cluster. If it replaces the other cluster, "+
+		"ask the platform team to run this in the hub: kubectl annotate tenant %s --overwrite %s=%s", c.tenantName, s.bound, s.clusterUID, c.tenantName, v1alpha1.AnnotationClusterUID, s.clusterUID)
 	if !c.waits(ctx, why) {
 		return
 	}
-	// One event for each pair of clusters, by whatever agent.
+	// The deterministic name prevents duplicate events across replicas and restarts.
 	sum := sha256.Sum256([]byte(s.bound + "/" + s.clusterUID + "/" + c.tenantName))
 	e := newEvent(c.instance, s.clusterUID, syncer.Event{Name: fmt.Sprintf("fairlead-agent.refused.%x", sum[:8]), Warning: true, Reason: v1alpha1.ReasonOtherCluster, Note: why})
 	if err := c.tenant.Create(ctx, e); err != nil && !apierrors.IsAlreadyExists(err) {
-		c.log.Warn("event not written", "reason", e.Reason, "err", err)
+		c.log.Warn("failed to create event", "reason", e.Reason, "err", err)
 	}
 }
 
-// waits notes, and logs where it is new, what is waited for.
+// setWaitReason records why registration is blocked. If the reason changed, it logs it and returns
+// true.
 func (c *Contact) waits(ctx context.Context, why string) (isNew bool) {
 	if old := c.why.Swap(&why); old != nil && *old == why || ctx.Err() != nil {
 		return false
 	}
-	c.log.Warn("the agent writes nothing yet", "why", why)
+	c.log.Warn("agent is not syncing yet", "reason", why)
 	return true
 }
 
-// seen is what both API servers say at one moment of who they are.
+// identity identifies the tenant cluster and the hub at one point in time.
 type seen struct {
-	clusterUID string // of the tenant's cluster
-	hubUID     string // of the hub; empty: it doesn't let us read it
-	bound      string // the cluster that the Tenant is bound to; empty: to none yet
-	epoch      int64  // the hub's
+	clusterUID string // UID of the tenant cluster
+	hubUID     string // empty if the agent is forbidden to read it
+	bound      string // UID of the cluster that the Tenant is bound to, or empty
+	epoch      int64  // increases when the hub is restored or replaced
 }
 
-// look is what both API servers said so far. It may take several tries.
+// identityLookup collects the responses that make up an identity across retries.
 type look struct {
 	clusterUID, hubUID answer[string]
 	tenant             answer[*v1alpha1.Tenant]
-	answers            int // how many there were, ever
+	answers            int // total number of successful responses
 }
 
-// answer is what an API server said, and when.
+// cachedResponse is an API response and the time when it was received.
 type answer[T any] struct {
 	says T
 	at   time.Time
@@ -180,7 +183,7 @@ type answer[T any] struct {
 
 func (a *answer[T]) forget() { *a = answer[T]{} }
 
-// get reads what was not read just before.
+// get calls read unless the cached value is younger than responseTTL.
 func (a *answer[T]) get(l *look, read func() (T, error)) error {
 	if !a.at.IsZero() && time.Since(a.at) < keptFor {
 		return nil
@@ -194,10 +197,10 @@ func (a *answer[T]) get(l *look, read func() (T, error)) error {
 	return nil
 }
 
-// look asks both API servers who they are.
+// readIdentity reads the current identity from both API servers.
 func (c *Contact) look(ctx context.Context) (seen, error) { return c.goOn(ctx, &look{}) }
 
-// goOn asks for what a look lacks. What it returns with an error is what is known.
+// resumeLookup reads the values that l lacks. On error, it also returns the values read so far.
 func (c *Contact) goOn(ctx context.Context, l *look) (seen, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
@@ -234,7 +237,7 @@ func clusterUID(ctx context.Context, of client.Reader) (string, error) {
 	return string(ns.UID), nil
 }
 
-// bond makes the Bond of what was seen, with the epoch that was noted before.
+// newSession returns a Session for s, and restores the last synced epoch from the agent's Lease.
 func (c *Contact) bond(ctx context.Context, s seen) (*Bond, error) {
 	l, err := c.lease(ctx)
 	if err != nil {
@@ -247,24 +250,24 @@ func (c *Contact) bond(ctx context.Context, s seen) (*Bond, error) {
 	return b, nil
 }
 
-// Bond is what holds as long as one life of the agent: who both clusters are, and the hub's epoch. What the caches hold
-// may be another history's as soon as one of it changes.
+// Session holds the cluster UIDs and the hub epoch for one run of the agent. If any of them
+// changes, the caches may be invalid and the agent must start a new Session.
 type Bond struct {
 	seen
-	// noted is the epoch in which all objects were written.
+	// syncedEpoch is the last hub epoch for which the agent has written all objects.
 	noted atomic.Int64
 }
 
-// What ends a Bond.
+// These errors end a Session.
 var (
 	errOtherTenant  = errors.New("the Tenant is bound to another cluster")
-	errOtherCluster = errors.New("the tenant's API server is another cluster's")
-	errOtherHub     = errors.New("the hub is another one")
-	errNewEpoch     = errors.New("the hub began a new epoch, for it is not the one that it was")
-	errOlderHub     = errors.New("the hub is older than it was")
+	errOtherCluster = errors.New("the tenant cluster was replaced: its UID changed")
+	errOtherHub     = errors.New("the hub was replaced: its UID changed")
+	errNewEpoch     = errors.New("the hub started a new epoch after it was restored or replaced")
+	errOlderHub     = errors.New("the hub appears to have been restored from a backup")
 )
 
-// broken says why the Bond holds no more; nil: it does.
+// validate returns an error if the current identity no longer matches the Session.
 func (b *Bond) broken(now seen) error {
 	switch {
 	case now.clusterUID != b.clusterUID:

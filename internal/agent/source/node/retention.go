@@ -7,28 +7,29 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// HeldFor is how long targets are held whose Nodes are missing, though nobody was seen to delete them.
+// RetentionPeriod is how long targets are kept after their Nodes disappear without an observed
+// deletion.
 const HeldFor = 24 * time.Hour
 
-// Missing is what is known when targets are compared with a list of Nodes.
+// RetentionInput is the input of RetainedTargets.
 type Missing struct {
-	// Have are the targets that the hub has.
+	// Have lists the current targets in the hub.
 	Have []v1alpha1.Target
-	// Nodes are all that the cluster lists.
+	// Nodes lists all Nodes in the tenant cluster.
 	Nodes []v1.Node
-	// Deleted tells by UID whether a watch saw the Node being deleted.
+	// Deleted reports whether a watch observed the deletion of a Node.
 	Deleted func(uid string) bool
-	// Until is how long targets are held already; zero: none is.
+	// Until is the current retention deadline, or zero if no target is retained.
 	Until time.Time
 	Now   time.Time
 }
 
-// Held returns the targets that are to be kept though the list lacks their Nodes, and until when.
+// RetainedTargets returns the targets to keep although their Nodes are missing, and the deadline.
 //
-// Nodes come and go while an agent is away, and a list is believed about that. One that lacks more than half of all is
-// more likely that of a cluster which was restored from an older copy, or half: to follow it would leave Services
-// without targets, while a target that is kept for nothing fails its check. What has the name or an
-// address of a Node that is there is replaced by it.
+// A few Nodes may be deleted while the agent is down. If more than half are missing, the cluster
+// was more likely restored from a backup. Removing those targets could cause an outage, whereas a
+// stale target only fails its health check. A target is never retained if an existing Node has its
+// name or address.
 func Held(m Missing) (held []v1alpha1.Target, until time.Time) {
 	there := map[string]bool{}
 	for i := range m.Nodes {

@@ -15,7 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// plain is what web() wants.
+// plain returns the expected LoadBalancer spec for web(), with the given changes.
 func plain(change ...func(*clusterv1.LoadBalancerSpec)) clusterv1.LoadBalancerSpec {
 	spec := clusterv1.LoadBalancerSpec{
 		Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"fairlead.dev/targets": "nodes"}},
@@ -50,14 +50,14 @@ func TestWant(t *testing.T) {
 		}), "", plain(func(s *clusterv1.LoadBalancerSpec) {
 			s.IPFamilyPolicy, s.IPFamilies = clusterv1.SingleStack, []clusterv1.IPFamily{clusterv1.IPv4}
 		}), nil},
-		{"near by", web(func(s *v1.Service) { s.Spec.TrafficDistribution = ptr.To(v1.ServiceTrafficDistributionPreferSameZone) }), "",
+		{"traffic distribution", web(func(s *v1.Service) { s.Spec.TrafficDistribution = ptr.To(v1.ServiceTrafficDistributionPreferSameZone) }), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.TrafficDistribution = clusterv1.PreferSameZone }), nil},
 		{"mixed protocols on one port", web(func(s *v1.Service) {
 			s.Spec.Ports = []v1.ServicePort{{Name: "dns", Protocol: v1.ProtocolUDP, Port: 53, NodePort: 31053}, {Name: "dns-tcp", Protocol: v1.ProtocolTCP, Port: 53, NodePort: 31054}}
 		}), "", plain(func(s *clusterv1.LoadBalancerSpec) {
 			s.Ports = []clusterv1.Port{{Name: "dns", Protocol: clusterv1.ProtocolUDP, Port: 53, TargetPort: 31053}, {Name: "dns-tcp", Protocol: clusterv1.ProtocolTCP, Port: 53, TargetPort: 31054}}
 		}), nil},
-		{"UDP beside TCP", web(func(s *v1.Service) {
+		{"UDP and TCP", web(func(s *v1.Service) {
 			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "dns", Protocol: v1.ProtocolUDP, Port: 53, NodePort: 31053})
 		}), "", plain(func(s *clusterv1.LoadBalancerSpec) {
 			s.Ports = append(s.Ports, clusterv1.Port{Name: "dns", Protocol: clusterv1.ProtocolUDP, Port: 53, TargetPort: 31053})
@@ -81,8 +81,8 @@ func TestWant(t *testing.T) {
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8", "192.0.2.0/24"} }), nil},
 		{"source ranges by annotation", web(annotated(v1.AnnotationLoadBalancerSourceRangesKey, "10.0.0.0/8")), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8"} }), nil},
-		{"everybody", web(func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"0.0.0.0/0"} }), "", plain(), nil},
-		{"source ranges that don't parse let nobody in", web(annotated(v1.AnnotationLoadBalancerSourceRangesKey, "10.0.0.0")), "",
+		{"all sources", web(func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"0.0.0.0/0"} }), "", plain(), nil},
+		{"invalid source ranges block all clients", web(annotated(v1.AnnotationLoadBalancerSourceRangesKey, "10.0.0.0")), "",
 			plain(noPorts), []string{"Invalid spec.loadBalancerSourceRanges"}},
 		{"addresses", web(annotated(v1alpha1.AnnotationAddresses, "192.0.2.7, 2001:db8::1"), func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7", "2001:db8::1"} }), nil},
@@ -92,21 +92,21 @@ func TestWant(t *testing.T) {
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7", "2001:db8::1"} }), nil},
 		{"addresses as Cilium reads them", web(annotated("lbipam.cilium.io/ips", "192.0.2.7")), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
-		{"ours before others'", web(annotated("metallb.io/loadBalancerIPs", "192.0.2.7"), annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), "",
+		{"Fairlead annotation takes precedence", web(annotated("metallb.io/loadBalancerIPs", "192.0.2.7"), annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.8"} }), nil},
-		{"kube-vip's word for any address", web(annotated("kube-vip.io/loadbalancerIPs", "0.0.0.0")), "", plain(),
+		{"unspecified address from kube-vip", web(annotated("kube-vip.io/loadbalancerIPs", "0.0.0.0")), "", plain(),
 			[]string{"Invalid metadata.annotations[kube-vip.io/loadbalancerIPs]"}},
-		{"no address", web(annotated(v1alpha1.AnnotationAddresses, "mine")), "", plain(),
+		{"invalid address", web(annotated(v1alpha1.AnnotationAddresses, "mine")), "", plain(),
 			[]string{"Invalid metadata.annotations[fairlead.dev/addresses]"}},
 		{"pools", web(annotated(v1alpha1.AnnotationAddressPool, "a, b")), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.AddressPools = []string{"a", "b"} }), nil},
 		{"PROXY protocol", web(annotated(v1alpha1.AnnotationProxyProtocol, "v2")), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.ProxyProtocol = "V2" }), nil},
-		{"no PROXY protocol", web(annotated(v1alpha1.AnnotationProxyProtocol, "v3")), "", plain(noPorts),
+		{"invalid PROXY protocol", web(annotated(v1alpha1.AnnotationProxyProtocol, "v3")), "", plain(noPorts),
 			[]string{"Invalid metadata.annotations[fairlead.dev/proxy-protocol]"}},
 		{"drain timeout", web(annotated(v1alpha1.AnnotationDrainTimeout, "90s")), "",
 			plain(func(s *clusterv1.LoadBalancerSpec) { s.DrainTimeout = &metav1.Duration{Duration: 90 * time.Second} }), nil},
-		{"no drain timeout", web(annotated(v1alpha1.AnnotationDrainTimeout, "90")), "", plain(),
+		{"invalid drain timeout", web(annotated(v1alpha1.AnnotationDrainTimeout, "90")), "", plain(),
 			[]string{"Invalid metadata.annotations[fairlead.dev/drain-timeout]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestWant(t *testing.T) {
 			}
 			again := hubs(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
 			if next := service.Want(c.s, c.class, again); !syncer.Matches(again, next.LoadBalancer("", again, "")) || service.ClassChanged(c.class, again) {
-				t.Errorf("what was written is written again: %+v", next)
+				t.Errorf("second Build differs from the first: %+v", next)
 			}
 		})
 	}
@@ -140,26 +140,25 @@ func TestTheAddressInTheStatusIsAWish(t *testing.T) {
 		l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressGranted, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1}}
 	}
 	if got := wants(nil); !slices.Equal(got, []string{"192.0.2.7"}) {
-		t.Errorf("a hub that lost it: %q", got)
+		t.Errorf("LoadBalancer missing: got %q, want the published address", got)
 	}
 	if got := wants(hubs()); got != nil {
-		t.Errorf("a hub that has it: %q", got)
+		t.Errorf("LoadBalancer exists: got %q, want no request", got)
 	}
 	if got := wants(hubs(wishing)); !slices.Equal(got, []string{"192.0.2.7"}) {
-		t.Errorf("a hub that is still to grant it: %q", got)
+		t.Errorf("request pending: got %q, want the published address", got)
 	}
 	refused := hubs(wishing, refusing)
 	if got := wants(refused); got != nil || !service.WishDropped(service.Want(s, "", refused), refused) {
-		t.Errorf("a hub that gave it away: %q", got)
+		t.Errorf("request rejected: got %q, want it dropped", got)
 	}
 	named := hubs(wishing, refusing)
 	s.Spec.LoadBalancerIP = "192.0.2.7"
 	if got := wants(named); !slices.Equal(got, []string{"192.0.2.7"}) || service.WishDropped(service.Want(s, "", named), named) {
-		t.Errorf("what the Service names stays named: %q", got)
+		t.Errorf("explicit request rejected: got %q, want it kept", got)
 	}
 }
 
-// An older agent didn't read others' annotations: what it served stays where it is.
 func TestOthersAnnotationsMoveNothingThatIsServed(t *testing.T) {
 	shows := func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.55"}} }
 	held := func(s *v1.Service) {
@@ -176,19 +175,19 @@ func TestOthersAnnotationsMoveNothingThatIsServed(t *testing.T) {
 		l    *clusterv1.LoadBalancer
 		want []string
 	}{
-		{"new to us", web(metallb), nil, []string{"192.0.2.10", "2001:db8::10"}},
-		{"new to us, and served by another", web(metallb, shows), nil, []string{"192.0.2.10", "2001:db8::10"}},
-		{"new to us, and marked before the hub was told", web(metallb, held), nil, []string{"192.0.2.10", "2001:db8::10"}},
+		{"new Service", web(metallb), nil, []string{"192.0.2.10", "2001:db8::10"}},
+		{"migrated Service", web(metallb, shows), nil, []string{"192.0.2.10", "2001:db8::10"}},
+		{"claimed before the LoadBalancer exists", web(metallb, held), nil, []string{"192.0.2.10", "2001:db8::10"}},
 		{"served at another address", web(metallb, shows, held), has(), nil},
 		{"served at another address, which the hub lost", web(metallb, shows, held), nil, []string{"192.0.2.55"}},
-		{"served at another address, which is a wish", web(metallb, shows, held), has("192.0.2.55"), []string{"192.0.2.55"}},
-		{"asked for already", web(metallb, held), has("192.0.2.10", "2001:db8::10"), []string{"192.0.2.10", "2001:db8::10"}},
-		{"one of two asked for already", web(metallb, held), has("192.0.2.10"), []string{"192.0.2.10"}},
-		{"loadBalancerIP is ours to read", web(metallb, shows, held, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
-		{"so is our annotation", web(metallb, shows, held, annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), has(), []string{"192.0.2.8"}},
+		{"served at another requested address", web(metallb, shows, held), has("192.0.2.55"), []string{"192.0.2.55"}},
+		{"already requested", web(metallb, held), has("192.0.2.10", "2001:db8::10"), []string{"192.0.2.10", "2001:db8::10"}},
+		{"one of two already requested", web(metallb, held), has("192.0.2.10"), []string{"192.0.2.10"}},
+		{"loadBalancerIP changes the address", web(metallb, shows, held, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
+		{"Fairlead annotation changes the address", web(metallb, shows, held, annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), has(), []string{"192.0.2.8"}},
 	} {
 		if got := service.Want(c.s, "", c.l).Spec.Addresses; !slices.Equal(got, c.want) {
-			t.Errorf("%s: it wants %q, and should want %q", c.name, got, c.want)
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
@@ -210,7 +209,7 @@ func TestOnlyAddressesOfItsFamiliesAreWished(t *testing.T) {
 		}
 	})
 	if got := service.Want(s, "", short).Spec.Addresses; got != nil {
-		t.Errorf("one was given away, and both are still wished: %q", got)
+		t.Errorf("one address rejected: got %q, want no request", got)
 	}
 }
 
@@ -225,11 +224,10 @@ func TestClassChangeNeedsANewLoadBalancer(t *testing.T) {
 	defaulted := hubs(func(l *clusterv1.LoadBalancer) { l.Spec = plain(); l.Spec.ClassName = "edge" })
 	w := service.Want(web(), "", defaulted)
 	if service.ClassChanged("", defaulted) || !syncer.Matches(defaulted, w.LoadBalancer("", defaulted, "other")) {
-		t.Error("the manager's default isn't left alone")
+		t.Error("the class set by the manager was not preserved")
 	}
 }
 
-// A Service of type NodePort that is exposed wants what one of type LoadBalancer does, but for what that type has of its own.
 func TestWantOfNodePort(t *testing.T) {
 	closed := false
 	local := func(s *v1.Service) { s.Spec.ExternalTrafficPolicy = v1.ServiceExternalTrafficPolicyLocal }
@@ -241,19 +239,19 @@ func TestWantOfNodePort(t *testing.T) {
 		problems []string
 	}{
 		{"plain", web(exposed("true")), plain(), nil},
-		{"Local: a node without a Pod drops what comes to the nodePort", web(exposed("true"), local), plain(func(s *clusterv1.LoadBalancerSpec) {
+		{"Local checks the node port", web(exposed("true"), local), plain(func(s *clusterv1.LoadBalancerSpec) {
 			s.HealthCheck, s.FailOpen = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 31080}, &closed
 		}), nil},
 		{"Local, UDP", web(exposed("true"), local, udp), plain(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"spec.externalTrafficPolicy"}},
-		{"Local, UDP beside TCP", web(exposed("true"), local, udp, func(s *v1.Service) {
+		{"Local, UDP and TCP", web(exposed("true"), local, udp, func(s *v1.Service) {
 			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "tcp", Protocol: v1.ProtocolTCP, Port: 80, NodePort: 31081})
 		}), plain(func(s *clusterv1.LoadBalancerSpec) {
 			s.Ports[0].Protocol = clusterv1.ProtocolUDP
 			s.Ports = append(s.Ports, clusterv1.Port{Name: "tcp", Protocol: clusterv1.ProtocolTCP, Port: 80, TargetPort: 31081})
 			s.HealthCheck, s.FailOpen = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 31081}, &closed
 		}), nil},
-		{"no word that is known", web(exposed("yes")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-nodeport]"}},
-		{"its address, when the hub lost it", web(exposed("true"), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
+		{"invalid annotation", web(exposed("yes")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-nodeport]"}},
+		{"requests the published address again", web(exposed("true"), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
 	} {
 		w := service.Want(c.s, "", nil)
 		var problems []string

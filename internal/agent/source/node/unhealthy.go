@@ -8,16 +8,16 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// unhealthy is the state of a member, in TargetGroup.status, that fails its check.
+// unhealthy is the state in TargetGroup.status of a target that fails its health check.
 const unhealthy = "unhealthy"
 
-// Unwell says of TargetGroups that not one of their members passes its check, and why; empty: one may. since is when the
-// last of them began to fail, by the hub's clock.
+// AllUnhealthy returns a message if no target in groups passes its health check, and "" otherwise.
+// since is the time, on the hub's clock, when the last target started failing.
 func Unwell(groups []*v1alpha1.TargetGroup) (why string, since time.Time) {
 	var sick []string
 	for _, g := range groups {
 		if len(g.Spec.Targets) > len(g.Status.Targets) {
-			return "", time.Time{} // those that status doesn't name are well
+			return "", time.Time{} // the status omits healthy targets
 		}
 		for _, t := range g.Status.Targets {
 			if t.State != unhealthy {
@@ -35,5 +35,5 @@ func Unwell(groups []*v1alpha1.TargetGroup) (why string, since time.Time) {
 	case len(sick) > 2:
 		sick = append(sick[:2], fmt.Sprintf("and %d more", len(sick)-2))
 	}
-	return "no target passes its health check (" + strings.Join(sick, "; ") + ")", since
+	return "no Node passes its health check (" + strings.Join(sick, "; ") + ")", since
 }

@@ -13,12 +13,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Leave takes what an agent wrote out of a cluster's Services: finalizer, mark, condition and addresses, and counts those
-// that it changed. It asks no hub: it is for clusters whose Tenant is gone for good, where nobody else would let a Service
-// go. What it couldn't write is in the error; it may be called again.
+// Cleanup removes the agent's finalizers, annotations, condition and addresses from all Services,
+// and returns the number of Services changed. It does not contact the hub, so it works after the
+// Tenant is deleted. It is safe to call again after an error.
 //
-// f need not be that agent's: of the finalizer that controllers of Services share, and of addresses in a status, it takes what has
-// our mark or our class. Where f has Services without class, those of them that are being deleted are let go without a mark too.
+// f may differ from the agent's filter. The shared finalizer and status addresses are removed only
+// from Services with the owner annotation or a Fairlead class. If f.Unclassed is set, they are also
+// removed from terminating Services without a class.
 func Leave(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger) (left int, err error) {
 	list := &v1.ServiceList{}
 	if err := tenant.List(ctx, list); err != nil {
@@ -32,17 +33,17 @@ func Leave(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger
 			continue
 		}
 		if err := leave(ctx, tenant, s, held); err != nil {
-			errs = append(errs, fmt.Errorf("letting go of Service %s: %w", Key(s), err))
+			errs = append(errs, fmt.Errorf("cleaning up Service %s: %w", Key(s), err))
 			continue
 		}
 		left++
-		log.Info("let go", "service", Key(s))
+		log.Info("cleaned up Service", "service", Key(s))
 	}
 	return left, errors.Join(errs...)
 }
 
-// leaves is the finalizer to take off a Service, empty if there is none. Of a Service without class and mark f's word isn't enough
-// while it lives: it may be a cloud's.
+// finalizerToRemove returns the finalizer to remove from s, or "". A non-terminating Service
+// without a class or owner annotation keeps its finalizer, which may belong to a cloud controller.
 func leaves(s *v1.Service, f Filter) string {
 	held := f.Held(s)
 	if held == Finalizer && !Marked(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
@@ -51,8 +52,9 @@ func leaves(s *v1.Service, f Filter) string {
 	return held
 }
 
-// leave empties the status first: without its finalizer, a Service that is being deleted is gone. Where none is ours to take, the mark
-// goes first: what says so is in the status.
+// cleanupService clears the status first, because removing the finalizer may delete the Service. If
+// the agent owns no finalizer, the order is reversed, because a retry needs the status to recognize
+// that.
 func leave(ctx context.Context, tenant client.Client, s *v1.Service, held string) error {
 	status, err := rawPatch(emptyPatch(s, Showed(s, held)))
 	if err != nil {

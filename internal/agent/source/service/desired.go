@@ -15,40 +15,41 @@ import (
 	"k8s.io/cloud-provider/service/helpers"
 )
 
-// Problem is something that a Service says and that isn't served as it stands.
+// Problem describes why a Service, or a part of it, cannot be served as specified.
 type Problem struct {
-	// Port and Protocol that it costs; port 0: not one port alone.
+	// Port and Protocol identify the affected port. Port is 0 if the problem is not specific to a
+	// port.
 	Port     int32
 	Protocol v1.Protocol
-	// Field of the Service.
+	// Field is the path of the affected Service field.
 	Field  string
 	Reason string
-	// Message says cause, then fix.
+	// Message gives the cause and the fix.
 	Message string
-	// Refuses says that nothing of the Service is served because of it.
+	// Fatal is true if the problem affects the whole Service.
 	Refuses bool
-	// Quiet: it may pass by itself, and deserves no event.
+	// Quiet suppresses the event for a problem that may be transient.
 	Quiet bool
-	// Outside: the Service is as good as it was; its ports have no error.
+	// External is true if the cause is not in the Service, so its ports are not marked as failed.
 	Outside bool
 }
 
-// Wanted is what a Service wants of the hub.
+// Desired is the desired hub state for a Service.
 type Wanted struct {
 	Annotations map[string]string
 	Spec        clusterv1.LoadBalancerSpec
 	Problems    []Problem
-	// Fronts says that the targets are not the Nodes but another load balancer's addresses: those of Backend.
+	// Fronts is true if the targets are another load balancer's addresses; see BackendTargets.
 	Fronts bool
-	// Pods are the targets if Spec selects Pods; see WantPods.
+	// Pods are the targets if Spec selects Pods; see BuildForPods.
 	Pods []v1alpha1.Target
 }
 
-// maxDrain is the longest drainTimeout that the hub takes.
+// maxDrain is the longest drainTimeout that the hub accepts.
 const maxDrain = 720 * time.Hour
 
-// Want turns a Service into its LoadBalancer. existing is what the hub has now, nil if it has none. Of one that another load
-// balancer serves, see Front.
+// Build returns the desired LoadBalancer for a Service with node port targets. existing is the
+// current LoadBalancer, or nil.
 func Want(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Wanted {
 	w := wanted(s, class, v1alpha1.TargetsNodes)
 	w.ports(s)
@@ -71,7 +72,8 @@ func (w *Wanted) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
 	}
 }
 
-// wanted is what all begin with; targets is the label of the TargetGroups that get the traffic.
+// newDesired returns the settings common to all target types. targets is the TargetGroup label
+// value to select.
 func wanted(s *v1.Service, class, targets string) *Wanted {
 	w := &Wanted{
 		Annotations: map[string]string{
@@ -91,7 +93,7 @@ func wanted(s *v1.Service, class, targets string) *Wanted {
 	return w
 }
 
-// options are what a Service may say whatever its targets are.
+// setOptions sets the options that do not depend on the target type.
 func (w *Wanted) options(s *v1.Service) {
 	w.affinity(s)
 	w.drainTimeout(s)
@@ -99,8 +101,8 @@ func (w *Wanted) options(s *v1.Service) {
 	w.proxyProtocol(s)
 }
 
-// families are those in which the Service's cluster serves it: the nodes answer in no other. One alone is
-// SingleStack, whatever the Service would prefer in another cluster.
+// setIPFamilies copies the Service's IP families, because the Nodes serve it only on those. A
+// single family results in SingleStack even if the Service prefers dual-stack.
 func (w *Wanted) families(s *v1.Service) {
 	for _, f := range s.Spec.IPFamilies {
 		w.Spec.IPFamilies = append(w.Spec.IPFamilies, clusterv1.IPFamily(f))
@@ -111,7 +113,8 @@ func (w *Wanted) families(s *v1.Service) {
 	}
 }
 
-// distribution: nearness to a proxy is that of the zone, as a proxy is no node.
+// setTrafficDistribution maps every locality preference to PreferSameZone, because proxies do not
+// run on the tenant's Nodes.
 func (w *Wanted) distribution(s *v1.Service) {
 	switch deref(s.Spec.TrafficDistribution) {
 	case v1.ServiceTrafficDistributionPreferClose, v1.ServiceTrafficDistributionPreferSameZone, v1.ServiceTrafficDistributionPreferSameNode:
@@ -127,9 +130,9 @@ func (w *Wanted) ports(s *v1.Service) {
 		}
 		if p.NodePort == 0 {
 			x := Problem{Port: p.Port, Protocol: protocol, Field: fmt.Sprintf("spec.ports[%d].nodePort", i), Reason: ReasonNoNodePort,
-				Message: "the port has no nodePort, and traffic goes to the nodes: set one"}
+				Message: "the load balancer forwards to node ports, but this port has none; set its nodePort"}
 			if a := s.Spec.AllocateLoadBalancerNodePorts; a != nil && !*a {
-				x.Message = "the port has no nodePort, and traffic goes to the nodes: remove spec.allocateLoadBalancerNodePorts or set it to true, set a nodePort, or set the annotation " + v1alpha1.AnnotationTargetType + " to Pod"
+				x.Message = "the load balancer forwards to node ports, but this port has none; set spec.allocateLoadBalancerNodePorts to true, set a nodePort, or set the annotation " + v1alpha1.AnnotationTargetType + " to Pod"
 			}
 			w.Problems = append(w.Problems, x)
 			continue
@@ -138,8 +141,8 @@ func (w *Wanted) ports(s *v1.Service) {
 	}
 }
 
-// healthCheck asks each node whether it has an endpoint of its own, where only those may get
-// traffic. When none has, clients are refused: a node without one would drop them.
+// setHealthCheck configures the check for externalTrafficPolicy Local, which passes only on Nodes
+// with a local endpoint. It disables fail-open because other Nodes would drop the traffic.
 func (w *Wanted) healthCheck(s *v1.Service) {
 	closed := false
 	if path, port := helpers.GetServiceHealthCheckPathPort(s); port != 0 {
@@ -149,21 +152,22 @@ func (w *Wanted) healthCheck(s *v1.Service) {
 	if s.Spec.Type != v1.ServiceTypeNodePort || s.Spec.ExternalTrafficPolicy != v1.ServiceExternalTrafficPolicyLocal {
 		return
 	}
-	// There is no healthCheckNodePort, but a node without an endpoint drops what comes to a nodePort of TCP.
+	// A NodePort Service has no healthCheckNodePort. Check a TCP node port instead, which fails on
+	// Nodes without a local endpoint.
 	for _, p := range w.Spec.Ports {
 		if p.Protocol == clusterv1.ProtocolTCP {
 			w.Spec.HealthCheck, w.Spec.FailOpen = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: p.TargetPort}, &closed
 			return
 		}
 	}
-	w.refuse("spec.externalTrafficPolicy", "with Local, nodes without a Pod of the Service drop its traffic, and a Service of type NodePort without a TCP port gives no way to tell them: set it to Cluster, or spec.type to LoadBalancer")
+	w.refuse("spec.externalTrafficPolicy", "Local on a NodePort Service requires a TCP port, which is used to detect the Nodes that run its Pods; use Cluster, or set spec.type to LoadBalancer")
 }
 
-// exposed says that an annotation that asks for a LoadBalancer makes no sense.
+// validateExpose rejects the Service if the given expose annotation is invalid.
 func (w *Wanted) exposed(s *v1.Service, annotation string) {
 	text := s.Annotations[annotation]
 	if yes, class := readExpose(text); yes == nil && class == "" {
-		w.refuse("metadata.annotations["+annotation+"]", fmt.Sprintf("%q is neither true nor a class such as fairlead.dev/edge: write one of them, or remove the annotation", text))
+		w.refuse("metadata.annotations["+annotation+"]", fmt.Sprintf("invalid value %q; use true or a class such as fairlead.dev/edge, or remove the annotation", text))
 	}
 }
 
@@ -185,7 +189,7 @@ func (w *Wanted) drainTimeout(s *v1.Service) {
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > maxDrain {
 		w.Problems = append(w.Problems, Problem{Field: "metadata.annotations[" + v1alpha1.AnnotationDrainTimeout + "]", Reason: clusterv1.ReasonInvalid,
-			Message: fmt.Sprintf("%q is no duration between 0s and 720h, and the class's is used: write one such as 5m", text)})
+			Message: fmt.Sprintf("%q is not a duration between 0s and 720h, so the default drain timeout is used; use a value such as 5m", text)})
 		return
 	}
 	w.Spec.DrainTimeout = &metav1.Duration{Duration: d}
@@ -194,7 +198,7 @@ func (w *Wanted) drainTimeout(s *v1.Service) {
 func (w *Wanted) sourceRanges(s *v1.Service) {
 	ranges, err := helpers.GetLoadBalancerSourceRanges(s)
 	if err != nil {
-		w.refuse("spec.loadBalancerSourceRanges", fmt.Sprintf("nobody may connect, for the source ranges don't parse: mend them (%v)", err))
+		w.refuse("spec.loadBalancerSourceRanges", fmt.Sprintf("all connections are blocked until the invalid source ranges are fixed: %v", err))
 		return
 	}
 	named := slices.Sorted(slices.Values(ranges.StringSlice()))
@@ -210,11 +214,11 @@ func (w *Wanted) proxyProtocol(s *v1.Service) {
 	case "V1", "V2":
 		w.Spec.ProxyProtocol = strings.ToUpper(text)
 	default:
-		w.refuse("metadata.annotations["+v1alpha1.AnnotationProxyProtocol+"]", fmt.Sprintf("%q is no version of the PROXY protocol: write V1 or V2, or remove the annotation", text))
+		w.refuse("metadata.annotations["+v1alpha1.AnnotationProxyProtocol+"]", fmt.Sprintf("%q is not a PROXY protocol version; use V1 or V2, or remove the annotation", text))
 	}
 }
 
-// refuse takes all ports out.
+// reject records a fatal problem and disables all ports.
 func (w *Wanted) refuse(field, message string) {
 	w.Spec.Ports = nil
 	w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: message, Refuses: true})
@@ -233,7 +237,7 @@ func (w Wanted) LoadBalancer(name string, existing *clusterv1.LoadBalancer, defa
 	return syncer.LoadBalancer(name, w.Annotations, w.Spec)
 }
 
-// list splits a list with commas.
+// splitList splits a comma-separated list, trims spaces and drops empty items.
 func list(text string) []string {
 	var out []string
 	for _, t := range strings.Split(text, ",") {

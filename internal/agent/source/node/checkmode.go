@@ -7,20 +7,21 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 )
 
-// Way is how Nodes are checked.
+// CheckMode selects the health check for Nodes.
 type Way string
 
 const (
-	// ByHealthz asks kube-proxy's own health, which goes down before its Node does.
+	// ByHealthz checks kube-proxy's health endpoint, which starts failing before the Node goes away.
 	ByHealthz Way = "Healthz"
-	// ByPort connects to the nodePort of each TCP port of a Service, in a cluster without kube-proxy. Ports of UDP and SCTP have no check then.
+	// ByPort connects to each TCP node port, for clusters without kube-proxy. UDP and SCTP ports are
+	// not checked.
 	ByPort Way = "Port"
 )
 
-// noKubeProxy is why Nodes are checked ByPort.
-const noKubeProxy = "nothing listens at port 10256 of any node, as without kube-proxy: the nodePort of each TCP port is checked by a connection, and other ports are not checked"
+// noKubeProxy explains the ByPort mode to users.
+const noKubeProxy = "no Node listens on kube-proxy's health port 10256, so health checks connect to each TCP node port instead; UDP and SCTP ports are not checked"
 
-// check is what the groups' specs say; a check without a port is of the port that traffic goes to.
+// check returns the health check for the mode. A check without a port uses the traffic port.
 func (w Way) check() *clusterv1.HealthCheck {
 	if w == ByPort {
 		return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
@@ -28,7 +29,8 @@ func (w Way) check() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: HealthPort, Path: HealthPath}
 }
 
-// Reason is what the groups' annotation CheckedByPort says; empty: they have none.
+// Reason returns the value of the tcp-health-check-fallback annotation, or "" if the mode needs
+// none.
 func (w Way) Reason() string {
 	if w == ByPort {
 		return noKubeProxy
@@ -36,7 +38,8 @@ func (w Way) Reason() string {
 	return ""
 }
 
-// WayOf is how TargetGroups of Nodes say that they are checked: as the first of them that are there says.
+// CheckModeOf returns the mode of the Node TargetGroup with the lowest index. The default is
+// ByHealthz.
 func WayOf(groups []*v1alpha1.TargetGroup) Way {
 	first, lowest := ByHealthz, -1
 	for _, g := range groups {
@@ -52,22 +55,23 @@ func WayOf(groups []*v1alpha1.TargetGroup) Way {
 	return first
 }
 
-// Answer is what came of asking a Node's kube-proxy for its health.
+// ProbeResult is the result of probing kube-proxy's health endpoint on a Node.
 type Answer int
 
 const (
-	// Silent: no answer in time, or no way there. It decides nothing.
+	// NoResponse means that the probe timed out or the Node is unreachable. It is inconclusive.
 	Silent Answer = iota
-	// Refused: nobody listens there.
+	// ConnectionRefused means that no process listens on the port.
 	Refused
-	// Sick: somebody answers, and fails the check.
+	// Unhealthy means that the endpoint returned an error status.
 	Sick
-	// Well: somebody answers, and passes it.
+	// Healthy means that the endpoint returned a 2xx or 3xx status.
 	Well
 )
 
-// Asked are the addresses of Nodes that are asked: those that should take connections. Of those only the ones that say they are
-// ready and whose Nodes are there, if there are any: one that died is silent, and would keep the others from deciding.
+// ProbeAddresses returns the addresses of the non-draining Nodes to probe. It skips NotReady and
+// missing Nodes unless there are no others, because a dead Node never responds and would block a
+// mode change.
 func Asked(groups []*v1alpha1.TargetGroup, held func(uid string) bool) []string {
 	var sound, others []string
 	for _, g := range groups {
@@ -89,36 +93,37 @@ func Asked(groups []*v1alpha1.TargetGroup, held func(uid string) bool) []string 
 	return others
 }
 
-// Bounds of a change of the Way: so many rounds of questions in a row say the same, with a pause before each further one.
-// Rest is the pause after one that says something else.
+// The mode changes after SwitchThreshold consecutive probe rounds favor a change. These rounds are
+// ConfirmInterval apart. Otherwise, rounds are ProbeInterval apart.
 const (
 	Rounds = 3
 	Pause  = 10 * time.Second
 	Rest   = 30 * time.Second
 )
 
-// Checking decides on the Way by rounds in which all Nodes are asked. The zero value has heard nothing. Between the two ways lies
-// all that they don't agree on: all Nodes that are asked refuse, or more than half of those that are heard of are well.
+// ModeSelector chooses the CheckMode from consecutive rounds of probes. The zero value is ready to
+// use.
 type Checking struct {
-	agreed int       // rounds in a row that were for the other Way
-	next   time.Time // not before this
+	agreed int       // consecutive rounds that favored a change
+	next   time.Time // earliest start of the next round
 }
 
-// Wait is for how long no further round may be; 0: one may.
+// Wait returns the time until the next round, or 0 if it is due.
 func (c *Checking) Wait(now time.Time) time.Duration { return max(0, c.next.Sub(now)) }
 
-// Forget forgets what rounds said, and not when the next may be.
+// Reset discards the results of earlier rounds, but keeps the time of the next round.
 func (c *Checking) Forget() { c.agreed = 0 }
 
-// Other tells whether answers, of so many Nodes, are for the other Way than the present one; settled, whether further answers
-// can't change that. Who didn't answer counts as Silent.
+// ShouldSwitch reports whether the probe results favor changing the mode. Switching to ByPort
+// requires that all Nodes refuse the connection. Switching back requires that most responding Nodes
+// are healthy. settled is true if the outstanding probes cannot affect the outcome.
 func Other(present Way, nodes int, answers []Answer) (other, settled bool) {
 	count := map[Answer]int{}
 	for _, a := range answers {
 		count[a]++
 	}
 	if present == ByPort {
-		// Not of all Nodes: one that is dead would keep the others from going back.
+		// Count only Nodes that responded, so that dead Nodes cannot prevent switching back.
 		well, heard, rest := count[Well], len(answers)-count[Silent], nodes-len(answers)
 		return 2*well > heard, rest == 0 || 2*well > heard+rest || 2*(well+rest) <= heard+rest
 	}
@@ -126,7 +131,7 @@ func Other(present Way, nodes int, answers []Answer) (other, settled bool) {
 	return nodes > 0 && refused == nodes, refused < len(answers) || refused >= nodes
 }
 
-// Round takes what a round said, and returns the Way from now on.
+// Record records the outcome of a probe round and returns the mode to use.
 func (c *Checking) Round(present Way, other bool, now time.Time) Way {
 	if !other {
 		c.agreed, c.next = 0, now.Add(Rest)

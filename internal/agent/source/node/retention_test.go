@@ -32,17 +32,17 @@ func TestHeld(t *testing.T) {
 		want    string
 		lasts   time.Time
 	}{
-		{"all are there", four[:1], []v1.Node{one}, "", time.Time{}, "", time.Time{}},
-		{"nothing is there yet", nil, nil, "", time.Time{}, "", time.Time{}},
+		{"none missing", four[:1], []v1.Node{one}, "", time.Time{}, "", time.Time{}},
+		{"no targets", nil, nil, "", time.Time{}, "", time.Time{}},
 		{"all are missing", four, nil, "", time.Time{}, "n1 n2 n3 n4 ", day},
 		{"most are missing", four, []v1.Node{one}, "", time.Time{}, "n2 n3 n4 ", day},
 		{"half are missing", four[:2], []v1.Node{one}, "", time.Time{}, "", time.Time{}},
-		{"half are missing, and more were", four[:2], []v1.Node{one}, "", later, "n2 ", later},
-		{"long enough", four, nil, "", now, "", time.Time{}},
+		{"half are missing during retention", four[:2], []v1.Node{one}, "", later, "n2 ", later},
+		{"deadline passed", four, nil, "", now, "", time.Time{}},
 		{"the last was deleted", four[:1], nil, "u1", time.Time{}, "", time.Time{}},
 		{"one was deleted, the others are missing", four, nil, "u1", time.Time{}, "n2 n3 n4 ", day},
-		{"one is another Node now", four[:1], []v1.Node{there("n1", "x", "10.0.0.9")}, "", time.Time{}, "", time.Time{}},
-		{"another has its address", four[:1], []v1.Node{there("x", "x", "10.0.0.1")}, "", time.Time{}, "", time.Time{}},
+		{"name reused", four[:1], []v1.Node{there("n1", "x", "10.0.0.9")}, "", time.Time{}, "", time.Time{}},
+		{"address reused", four[:1], []v1.Node{there("x", "x", "10.0.0.1")}, "", time.Time{}, "", time.Time{}},
 		{"all are back", four[:1], []v1.Node{one}, "", later, "", time.Time{}},
 	} {
 		held, until := node.Held(node.Missing{Have: c.have, Nodes: c.nodes, Deleted: func(uid string) bool { return uid == c.deleted }, Until: c.until, Now: now})
@@ -51,7 +51,7 @@ func TestHeld(t *testing.T) {
 			got += h.Name + " "
 		}
 		if got != c.want || !until.Equal(c.lasts) {
-			t.Errorf("%s: %q until %s, wanted %q until %s", c.name, got, until, c.want, c.lasts)
+			t.Errorf("%s: got %q until %s, want %q until %s", c.name, got, until, c.want, c.lasts)
 		}
 	}
 }

@@ -18,8 +18,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// The steps of which the tests are made.
-
 func (w *world) service(name string, change ...func(*v1.Service)) *v1.Service {
 	s := &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: name, Annotations: map[string]string{}},
@@ -65,7 +63,7 @@ func (w *world) loadBalancer(ctx context.Context, name string) (*clusterv1.LoadB
 	return l, w.hub.api.Get(ctx, w.lbKey(name), l)
 }
 
-// published waits for the address in a Service's status.
+// waitForPublished waits for an address in a Service's status.
 func (w *world) published(name string) *v1.Service {
 	w.Helper()
 	return w.serviceThat(name, "is published", func(s *v1.Service) error {
@@ -103,10 +101,10 @@ func (w *world) loadBalancerThat(name, what string, f func(*clusterv1.LoadBalanc
 	return l
 }
 
-// gone waits until neither the Service nor its LoadBalancer exists.
+// waitForDeleted waits until neither the Service nor its LoadBalancer exists.
 func (w *world) gone(name string) {
 	w.Helper()
-	w.eventually("Service "+name+" to go", func(ctx context.Context) error {
+	w.eventually("Service "+name+" to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, name)
 		return absent(err)
 	})
@@ -115,18 +113,17 @@ func (w *world) gone(name string) {
 
 func (w *world) lbGone(name string) {
 	w.Helper()
-	w.eventually("LoadBalancer of "+name+" to go", func(ctx context.Context) error {
+	w.eventually("LoadBalancer of "+name+" to be deleted", func(ctx context.Context) error {
 		_, err := w.loadBalancer(ctx, name)
 		return absent(err)
 	})
 }
 
-// lbDeleting waits until the LoadBalancer of a Service is being deleted.
 func (w *world) lbDeleting(name string) {
 	w.Helper()
 	w.loadBalancerThat(name, "is being deleted", func(l *clusterv1.LoadBalancer) error {
 		if l.DeletionTimestamp == nil {
-			return errors.New("it isn't")
+			return errors.New("no deletionTimestamp")
 		}
 		return nil
 	})
@@ -136,28 +133,30 @@ func absent(err error) error {
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
-	return errors.Join(err, errors.New("it is there"))
+	return errors.Join(err, errors.New("the object still exists"))
 }
 
-// released waits until a Service that stays has nothing of ours left.
+// waitForReleased waits until the agent has removed its fields from a Service and deleted the
+// LoadBalancer.
 func (w *world) released(name string) {
 	w.Helper()
 	w.serviceThat(name, "is released", func(s *v1.Service) error {
 		if left(s) {
-			return errors.New("something is left")
+			return errors.New("cleanup is incomplete")
 		}
 		return nil
 	})
 	w.lbGone(name)
 }
 
-// says waits for a condition and an event of that reason, and returns the event's note.
+// waitForReason waits for a condition and an event with the given reason, and returns the event's
+// note.
 func (w *world) says(name, reason string) string {
 	w.Helper()
-	s := w.serviceThat(name, "says "+reason, func(s *v1.Service) error {
+	s := w.serviceThat(name, "has reason "+reason, func(s *v1.Service) error {
 		c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed)
 		if c == nil || c.Reason != reason {
-			return errors.New("it says something else")
+			return errors.New("unexpected condition")
 		}
 		return nil
 	})
@@ -188,7 +187,7 @@ func (w *world) events(ctx context.Context, s *v1.Service) []eventsv1.Event {
 	return out
 }
 
-// tally counts the agent's writes on both sides.
+// writeCounter tracks the agent's writes to both clusters.
 type tally struct {
 	w           *world
 	hub, tenant int64
@@ -201,7 +200,7 @@ func (w *world) count() *tally {
 	return t
 }
 
-// writes returns those since the last call, but for its Leases.
+// writes returns the writes since the last call, except those to Leases.
 func (t *tally) writes() []testkit.Write {
 	t.w.Helper()
 	var out []testkit.Write

@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// manager plays the hub's: it grants each LoadBalancer an address, says that it is served, and
-// drops the finalizer of what is being deleted.
+// fakeManager stands in for the hub's manager. It allocates an address to each LoadBalancer, marks
+// it Programmed, and removes its finalizer on deletion.
 type manager struct {
 	testing.TB
 	api       client.WithWatch
@@ -25,7 +25,7 @@ type manager struct {
 
 	mu      sync.Mutex
 	refuse  map[string]refusal // by the Service's name
-	keep    bool               // finalizers
+	keep    bool
 	granted map[types.UID]string
 	next    int
 	changed chan struct{}
@@ -50,7 +50,7 @@ func playManager(t testing.TB, api client.WithWatch, namespace string) *manager 
 	return m
 }
 
-// set changes how it answers, and answers anew.
+// set changes the fake's behavior and reconciles all LoadBalancers again.
 func (m *manager) set(change func(*manager)) {
 	m.mu.Lock()
 	change(m)
@@ -61,7 +61,7 @@ func (m *manager) set(change func(*manager)) {
 	}
 }
 
-// round lists, then follows a watch until it ends or the answers change.
+// listAndWatch reconciles LoadBalancers until the watch ends or set is called.
 func (m *manager) round(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -96,7 +96,7 @@ func (m *manager) round(ctx context.Context) {
 }
 
 func (m *manager) pause(ctx context.Context) {
-	t := time.NewTimer(20 * time.Millisecond) // between two tries at an API server that is away
+	t := time.NewTimer(20 * time.Millisecond) // retry interval while the API server is down
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -111,7 +111,7 @@ func (m *manager) answer(ctx context.Context, l *clusterv1.LoadBalancer) {
 		if !m.keep && len(l.Finalizers) > 0 {
 			next := l.DeepCopy()
 			next.Finalizers = nil
-			_ = m.api.Patch(ctx, next, client.MergeFrom(l)) // tried again with the next list
+			_ = m.api.Patch(ctx, next, client.MergeFrom(l)) // retried after the next list
 		}
 		return
 	}
@@ -150,5 +150,5 @@ func (m *manager) judge(l *clusterv1.LoadBalancer) clusterv1.LoadBalancerStatus 
 	return s
 }
 
-// originNamespace is the tenant's namespace of a test, by the hub's.
+// originNamespace returns a test's tenant namespace, given its hub namespace.
 func originNamespace(hub string) string { return hub[len("hub-"):] }

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Where the Tenant is gone for good, Services go all the same.
+// Cleanup unblocks the deletion of Services after the agent has lost access to the hub.
 func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
 	w := newWorld(t)
 	for _, name := range []string{"stays", "goes"} {
@@ -27,20 +27,20 @@ func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
 	w.delete("goes")
 	w.stop()
 	if s, err := w.get(t.Context(), "goes"); err != nil || !service.Finalized(s) {
-		t.Fatalf("the Service doesn't wait for the hub: %v", err)
+		t.Fatalf("Service lost its finalizer before cleanup: %v", err)
 	}
 	left, err := service.Leave(t.Context(), w.tenant.api, w.filter, w.log)
 	if err != nil || left != 2 {
-		t.Errorf("%d Services, %v", left, err)
+		t.Errorf("cleaned %d Services (error %v), want 2", left, err)
 	}
-	w.eventually("the Service to go", func(ctx context.Context) error {
+	w.eventually("the Service to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, "goes")
 		return absent(err)
 	})
 	s, err := w.get(t.Context(), "stays")
 	w.must(err)
 	if len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.Marked(s) {
-		t.Errorf("something is left: %+v, %+v", s.ObjectMeta, s.Status)
+		t.Errorf("cleanup is incomplete: %+v, %+v", s.ObjectMeta, s.Status)
 	}
 	if s, err = w.get(t.Context(), "foreign"); errors.Join(err) != nil || !service.Finalized(s) {
 		t.Errorf("another controller's Service was touched: %v, %q", err, s.Finalizers)
@@ -48,7 +48,8 @@ func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
 	w.patch("foreign", `{"metadata":{"finalizers":null}}`)
 }
 
-// Whatever its flags, and however often it runs: what is the cloud's stays.
+// Cleanup keeps the cloud controller's finalizer and status with any filter, even if it runs
+// repeatedly.
 func TestLeaveTakesNothingOfTheClouds(t *testing.T) {
 	w := inACloud(t)
 	clouds := func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
@@ -79,7 +80,7 @@ func TestLeaveTakesNothingOfTheClouds(t *testing.T) {
 	}
 	w.patch("goes", `{"metadata":{"finalizers":null}}`)
 	if left, err := service.Leave(t.Context(), w.tenant.api, service.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
-		t.Errorf("%d Services that live, %v", left, err)
+		t.Errorf("cleaned %d non-terminating Services (error %v), want 0", left, err)
 	}
 	for _, name := range []string{"asks", "quiet"} {
 		w.isTheClouds(name)

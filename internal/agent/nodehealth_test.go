@@ -16,14 +16,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// health is what the hub says of the Nodes' health.
+// setNodeHealth sets the status of the Node TargetGroup, as the manager would.
 func (w *world) health(members, targets string) {
 	w.Helper()
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.must(w.hub.api.Status().Patch(w.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"status":{"members":"`+members+`","targets":`+targets+`}}`))))
 }
 
-// told waits for an event about the whole cluster, and returns its note.
+// waitForClusterEvent waits for a cluster-wide event with the given reason and returns its note.
 func (w *world) told(reason string) (note string) {
 	w.Helper()
 	w.eventually("an event "+reason, func(ctx context.Context) error {
@@ -42,12 +42,13 @@ func (w *world) told(reason string) (note string) {
 	return note
 }
 
-// Served at addresses where nobody answers: that is said once for all Services, when it has lasted, and when it is over.
+// When all Nodes are unhealthy, the agent emits one warning and one recovery event, regardless of
+// the number of Services.
 func TestSickNodesAreToldOnceForAllServices(t *testing.T) {
 	const services = 50
 	w := newWorld(t)
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
-	mute, err := net.Listen("tcp", "127.97.33.1:10256") // the agent asks there itself
+	mute, err := net.Listen("tcp", "127.97.33.1:10256") // an open port prevents the fallback to TCP checks
 	w.must(err)
 	t.Cleanup(func() {
 		if err := mute.Close(); err != nil {
@@ -64,8 +65,8 @@ func TestSickNodesAreToldOnceForAllServices(t *testing.T) {
 	}
 	count := w.count()
 	w.health("0/1", `[{"name":"n1","uid":"x","state":"unhealthy","message":"connection refused","since":"2026-01-01T00:00:00Z"}]`)
-	if note := w.told(v1alpha1.ReasonMembersUnhealthy); !strings.Contains(note, "no target passes its health check (n1: connection refused)") {
-		t.Errorf("the event says %q", note)
+	if note := w.told(v1alpha1.ReasonMembersUnhealthy); !strings.Contains(note, "no Node passes its health check (n1: connection refused)") {
+		t.Errorf("unexpected event note %q", note)
 	}
 	w.health("1/1", `[]`)
 	w.told(clusterv1.ReasonAsExpected)

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// lease waits for an agent's Lease in the hub, and returns its annotations.
+// waitForLease waits for a Lease in the hub whose annotations pass the check, and returns them.
 func (w *world) lease(name string, right func(map[string]string) error) (says map[string]string) {
 	w.Helper()
 	w.eventually("Lease "+name, func(ctx context.Context) error {
@@ -35,7 +35,7 @@ func anyLease(map[string]string) error { return nil }
 
 func saysRefused(says map[string]string) error {
 	if says[v1alpha1.AnnotationRefused] == "" {
-		return errors.New("no cluster is refused")
+		return errors.New("the rejected-cluster annotation is missing")
 	}
 	return nil
 }
@@ -49,19 +49,19 @@ func TestNothingIsWrittenBeforeTheTenantIsThisClusters(t *testing.T) {
 	w.create("web")
 	count := w.count()
 	w.start()
-	// The first contact.
+	// The agent requests the binding through its Lease.
 	if says := w.lease(v1alpha1.AgentLease, anyLease); says[v1alpha1.AnnotationClusterUID] != ours {
-		t.Fatalf("the agent asks for %v, and is of cluster %s", says, ours)
+		t.Fatalf("got Lease annotations %v, want cluster UID %s", says, ours)
 	}
-	// Somebody else was first.
+	// The manager binds the Tenant to another cluster.
 	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = "another" })
 	w.lease(v1alpha1.AgentLease, saysRefused)
 	if note := w.told(v1alpha1.ReasonOtherCluster); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl annotate tenant") {
-		t.Errorf("the event says %q", note)
+		t.Errorf("unexpected event note %q", note)
 	}
 	for _, x := range count.writes() {
 		if x.Resource != "events" {
-			t.Errorf("a cluster that is refused wrote: %s", show([]testkit.Write{x}))
+			t.Errorf("unexpected write by a rejected cluster: %s", show([]testkit.Write{x}))
 		}
 	}
 	w.tenantSays(func(t *v1alpha1.Tenant) { t.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: ours} })
@@ -78,16 +78,17 @@ func TestAnAgentWhoseTenantIsBoundAnewWritesNoMore(t *testing.T) {
 	w.patch("web", port81)
 	w.create("later")
 	w.addNode("n1", "10.0.0.1")
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // its status says ours
+	w.tenantSays(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // the binding in the status applies again
 	w.published("later")
-	w.loadBalancerThat("web", "has the other port", hasPort81)
+	w.loadBalancerThat("web", "has port 81", hasPort81)
 	w.group("nodes-0", "n1/10.0.0.1/Serving")
 	if writes := count.writes(); len(writes) == 0 {
-		t.Error("nothing is counted")
+		t.Error("got no writes after the binding was restored")
 	}
 }
 
-// An older copy of the hub knows nothing of what was made since: it is made again, as it is now, where it was.
+// After a hub restore, the agent recreates lost objects with their current spec and previous
+// address.
 func TestARestoredHubGetsEverythingBack(t *testing.T) {
 	w := newWorld(t)
 	w.addNode("n1", "10.0.0.1")
@@ -99,38 +100,38 @@ func TestARestoredHubGetsEverythingBack(t *testing.T) {
 	w.create("since")
 	address := w.published("since").Status.LoadBalancer.Ingress[0].IP
 	w.patch("before", port81)
-	w.loadBalancerThat("before", "has the other port", hasPort81)
+	w.loadBalancerThat("before", "has port 81", hasPort81)
 	w.addNode("n2", "10.0.0.2")
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	lost, err := w.loadBalancer(t.Context(), "since")
 	w.must(err)
 	w.must(w.hub.Restore(t.Context(), saved, 0))
-	w.manager.set(func(*manager) {}) // looks again
-	l := w.loadBalancerThat("since", "is back", func(l *clusterv1.LoadBalancer) error {
+	w.manager.set(func(*manager) {}) // forces a relist
+	l := w.loadBalancerThat("since", "is recreated", func(l *clusterv1.LoadBalancer) error {
 		if l.UID == lost.UID {
-			return errors.New("it was not lost")
+			return errors.New("the UID is unchanged")
 		}
 		return nil
 	})
 	if len(l.Spec.Addresses) != 1 || l.Spec.Addresses[0] != address {
-		t.Errorf("it wants %q, and had %s", l.Spec.Addresses, address)
+		t.Errorf("got requested addresses %q, want %s", l.Spec.Addresses, address)
 	}
-	w.loadBalancerThat("before", "has the other port", hasPort81)
+	w.loadBalancerThat("before", "has port 81", hasPort81)
 	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.HubEpoch = 3 })
 	w.lease(v1alpha1.AgentLease, func(says map[string]string) error {
 		if says[v1alpha1.AnnotationEpoch] != "3" {
-			return fmt.Errorf("it says %v", says)
+			return fmt.Errorf("got annotations %v", says)
 		}
 		return nil
 	})
 	s := w.serviceThat("since", "has its address", func(s *v1.Service) error {
 		if len(s.Status.LoadBalancer.Ingress) != 1 || s.Status.LoadBalancer.Ingress[0].IP != address {
-			return errors.New("another")
+			return errors.New("the address changed")
 		}
 		return nil
 	})
 	if !service.Holds(s, service.InStatus) {
-		t.Error("it lost its finalizer")
+		t.Error("the Service lost its finalizer")
 	}
 }

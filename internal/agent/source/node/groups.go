@@ -13,31 +13,31 @@ import (
 
 const (
 	namePrefix = "nodes-"
-	// groupSize is the most targets that a TargetGroup takes.
+	// groupSize is the maximum number of targets in a TargetGroup.
 	groupSize = 100
-	// HealthPort and HealthPath are where kube-proxy tells its own health.
+	// HealthPort and HealthPath locate kube-proxy's health endpoint.
 	HealthPort = 10256
 	HealthPath = "/healthz"
 )
 
-// GroupName of the group with that index.
+// GroupName returns the name of the Node TargetGroup with the given index.
 func GroupName(index int) string { return fmt.Sprintf("%s%d", namePrefix, index) }
 
-// Index of the group with that name; false if no group of ours is named so.
+// Index is the inverse of GroupName. It returns false for any other name.
 func Index(name string) (int, bool) {
 	text, ok := strings.CutPrefix(name, namePrefix)
 	i, err := strconv.Atoi(text)
 	return i, ok && err == nil && i >= 0 && GroupName(i) == name
 }
 
-// Labels of each group.
+// Labels returns the labels of a Node TargetGroup.
 func Labels() map[string]string {
 	return map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}
 }
 
-// Place puts targets into groups, by the group's index. A target stays in the group that has it;
-// new ones fill the holes of the lowest groups first. Group 0 is always there, so that
-// what selects the nodes finds a group; others go when they are empty. Targets are sorted by name. All groups are checked in one way.
+// AssignGroups distributes targets over TargetGroups, keyed by index. Existing targets stay in
+// their group, and new ones fill the lowest groups first. Empty groups are omitted, except group 0,
+// so that selectors always match a group. Targets are sorted by name.
 func Place(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, way Way) map[int]v1alpha1.TargetGroupSpec {
 	at := map[string]int{}
 	for _, index := range slices.Sorted(maps.Keys(have)) {

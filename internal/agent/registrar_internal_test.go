@@ -21,8 +21,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// contactInWeather is one whose hub, which knows the Tenant as bound, answers what it is asked for where answers says so.
-// asked counts.
+// newFlakyRegistrar returns a Registrar for a bound Tenant. Hub reads fail unless answers returns
+// true, and are counted in requested.
 func contactInWeather(t *testing.T, answers func(client.Object) bool, asked *int) *Contact {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -39,7 +39,7 @@ func contactInWeather(t *testing.T, answers func(client.Object) bool, asked *int
 		Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 			*asked++
 			if !answers(o) {
-				return apierrors.NewServiceUnavailable("bad weather")
+				return apierrors.NewServiceUnavailable("injected failure")
 			}
 			return c.Get(ctx, key, o, opts...)
 		},
@@ -50,7 +50,7 @@ func contactInWeather(t *testing.T, answers func(client.Object) bool, asked *int
 	}
 }
 
-// However badly a hub answers, what it did answer isn't asked for again, and the next try comes soon.
+// Registration stays fast with a flaky hub because only the failed requests are retried.
 func TestAnAgentStartsThoughMostAnswersFail(t *testing.T) {
 	for seed := range uint64(50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -63,22 +63,21 @@ func TestAnAgentStartsThoughMostAnswersFail(t *testing.T) {
 					t.Fatalf("%+v, %v", b, err)
 				}
 				if took := time.Since(began); took > 15*time.Second {
-					t.Errorf("it took %s and %d requests", took, asked)
+					t.Errorf("registration took %s and %d requests, want at most 15s", took, asked)
 				}
 			})
 		})
 	}
 }
 
-// What never answers all that is asked is asked ever more slowly.
 func TestAnAgentAsksARefusingHubRarely(t *testing.T) {
 	for name, answers := range map[string]func(client.Object) bool{
-		"it refuses all": func(client.Object) bool { return false },
-		"it never says who it is": func(o client.Object) bool {
+		"all reads fail": func(client.Object) bool { return false },
+		"reading the hub UID fails": func(o client.Object) bool {
 			_, is := o.(*v1alpha1.Tenant)
 			return is
 		},
-		"it never shows the Lease": func(o client.Object) bool {
+		"reading the Lease fails": func(o client.Object) bool {
 			_, is := o.(*coordinationv1.Lease)
 			return !is
 		},
@@ -93,7 +92,7 @@ func TestAnAgentAsksARefusingHubRarely(t *testing.T) {
 					t.Fatalf("%+v", b)
 				}
 				if asked < 10 || asked > 80 {
-					t.Errorf("asked %d times in a minute", asked)
+					t.Errorf("got %d requests in a minute, want 10 to 80", asked)
 				}
 			})
 		})

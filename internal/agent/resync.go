@@ -12,13 +12,15 @@ import (
 )
 
 const (
-	// epochPause is between two looks through all objects; after each that failed twice as long, at most epochPauseMost.
+	// resyncInterval is the delay between resync passes. It doubles after each failure, up to
+	// maxResyncInterval.
 	epochPause     = time.Second
 	epochPauseMost = time.Minute
 )
 
-// epochs brings the hub's objects up to date after the hub has become another, and notes its epoch: the hub's word that
-// it has waited for. It believes no cache of the hub's.
+// resyncer rewrites the tenant's objects after the hub is restored or replaced, bypassing the hub
+// cache. It then records the hub's epoch, which tells the hub that this tenant's objects are
+// complete.
 type epochs struct {
 	sources []syncer.Source
 	contact *Contact
@@ -27,19 +29,19 @@ type epochs struct {
 	log     *slog.Logger
 }
 
-// Start looks through all objects until one look finds nothing to write.
+// Start repeats the resync until a pass finds nothing to write.
 func (e *epochs) Start(ctx context.Context) error {
 	began, pause := time.Now(), epochPause
 	for e.bond.noted.Load() < e.bond.epoch {
 		done, err := e.resync(ctx)
 		if err == nil && done {
 			e.bond.noted.Store(e.bond.epoch)
-			e.log.Info("the hub has all objects of this epoch", "epoch", e.bond.epoch, "after", time.Since(began).Round(time.Millisecond))
+			e.log.Info("resynced all objects to the hub", "epoch", e.bond.epoch, "after", time.Since(began).Round(time.Millisecond))
 			e.noted()
 			return nil
 		}
 		if err != nil && ctx.Err() == nil {
-			e.log.Warn("not all objects are in the hub yet, trying again", "epoch", e.bond.epoch, "err", err)
+			e.log.Warn("failed to resync objects to the hub; retrying", "epoch", e.bond.epoch, "err", err)
 		}
 		t := time.NewTimer(pause)
 		select {

@@ -5,51 +5,59 @@ import (
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ConditionProgrammed of a Service: the hub's proxies serve it as it stands. Its reason
-// is one of package clusterv1's, or of those below.
+// ConditionProgrammed is the Service condition that reports whether the load balancer serves the
+// current spec. Its reasons are defined below and in package clusterv1.
 const ConditionProgrammed = "fairlead.dev/Programmed"
 
-// Reasons beside those of package clusterv1. Each comment says what the user does.
+// Reasons in addition to those in package clusterv1. Each comment gives the cause and the fix.
 const (
-	// ReasonNoNodePort: a port has no nodePort; set one, or let one be allocated.
+	// ReasonNoNodePort: a Service port has no nodePort; set one, or enable
+	// spec.allocateLoadBalancerNodePorts.
 	ReasonNoNodePort = "NoNodePort"
 	// ReasonTargetPortMismatch: the Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets.
 	ReasonTargetPortMismatch = "TargetPortMismatch"
-	// ReasonNameTaken: somebody else made a LoadBalancer of that name in the hub; ask the hub's operator.
+	// ReasonNameTaken: the load balancer name generated for the Service is already in use; rename the
+	// Service or contact the platform team.
 	ReasonNameTaken = "NameTaken"
-	// ReasonNoBackend: the Service's own load balancer has no address, to which the hub would send; see to the controller that gives it one.
+	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;
+	// check the cluster's load balancer controller.
 	ReasonNoBackend = "NoBackend"
-	// ReasonBackendMissing: the Service's own load balancer shows no address any more and nobody was seen to take it; see to the controller that gives it one. The last one is sent to for a day.
+	// ReasonBackendMissing: the address in the Service's status.loadBalancer disappeared; check the
+	// cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours.
 	ReasonBackendMissing = "BackendMissing"
-	// ReasonServicesMissing: Services are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day.
+	// ReasonServicesMissing: Services disappeared without an observed deletion; recreate the ones you
+	// need. The remaining load balancers are deleted after 24 hours.
 	ReasonServicesMissing = "ServicesMissing"
-	// ReasonLoadBalancersMissing: LoadBalancers of a management cluster are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day.
+	// ReasonLoadBalancersMissing: LoadBalancers disappeared from a management cluster without an
+	// observed deletion; recreate the ones you need. The hub stops serving the rest after 24 hours.
 	ReasonLoadBalancersMissing = "LoadBalancersMissing"
 )
 
-// Verdict is what a Service's user reads. The zero value says nothing yet: what was said before stays.
+// Outcome is the content of a Service's Programmed condition. The zero value leaves the condition
+// unchanged.
 type Verdict struct {
 	Status  metav1.ConditionStatus
 	Reason  string
 	Message string
-	// Quiet: it passes by itself, and deserves no event.
+	// Quiet suppresses the event for a transient state.
 	Quiet bool
 }
 
-// Good tells whether all is as wanted.
+// OK reports whether the Service is programmed without any problem.
 func (v Verdict) Good() bool {
 	return v.Status == metav1.ConditionTrue && v.Reason == clusterv1.ReasonProgrammed
 }
 
-// maxMessage bounds an event's note.
+// maxMessage is the maximum length of an event note in bytes.
 const maxMessage = 1024
 
-// Cut shortens a message to what an event takes.
+// Truncate shortens a message to fit in an event note.
 func Cut(message string) string {
 	if len(message) > maxMessage {
 		return strings.ToValidUTF8(message[:maxMessage-3], "") + "..."
@@ -61,8 +69,8 @@ func verdict(status metav1.ConditionStatus, reason, message string) Verdict {
 	return Verdict{Status: status, Reason: reason, Message: Cut(message)}
 }
 
-// Judge says what became of a Service. Nothing that passes by itself is said: a proxy that
-// is about to follow, an address about to be granted.
+// Evaluate returns the Outcome for s. It returns the zero value for transient states, such as a
+// pending address allocation.
 func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict {
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 	for _, p := range problems {
@@ -79,13 +87,8 @@ func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict
 		return Verdict{}
 	}
 	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted} {
-		c := current(l, kind)
-		switch {
-		case c == nil || c.Status == yes || passing(c.Reason):
-		case kind == clusterv1.ConditionAccepted: // the field that it names is none of the Service's
-			return verdict(no, c.Reason, fmt.Sprintf("LoadBalancer %s of the hub: %s", l.Name, c.Message))
-		default:
-			return verdict(no, c.Reason, c.Message)
+		if c := current(l, kind); c != nil && c.Status != yes && !passing(c.Reason) {
+			return verdict(no, c.Reason, serviceMessage(c))
 		}
 	}
 	c := current(l, clusterv1.ConditionProgrammed)
@@ -99,15 +102,15 @@ func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict
 	case c.Status != yes && c.Reason == clusterv1.ReasonNotServed && len(failed) > 0:
 		return verdict(no, failed[0].Reason, failed[0].text())
 	case c.Status != yes:
-		return verdict(no, c.Reason, c.Message)
+		return verdict(no, c.Reason, serviceMessage(c))
 	case len(failed) > 0:
 		return verdict(no, failed[0].Reason, failed[0].text())
 	}
 	if d := current(l, clusterv1.ConditionDegraded); d != nil && d.Status == yes {
 		if clusterv1.IsTrafficFailure(d.Reason) {
-			return verdict(no, d.Reason, d.Message)
+			return verdict(no, d.Reason, serviceMessage(d))
 		}
-		return verdict(yes, d.Reason, d.Message)
+		return verdict(yes, d.Reason, serviceMessage(d))
 	}
 	for _, p := range problems {
 		return verdict(yes, p.Reason, p.text())
@@ -119,13 +122,13 @@ func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict
 	return verdict(yes, clusterv1.ReasonProgrammed, "Served at "+strings.Join(at, ", "))
 }
 
-// Waits says what a Service waits for, once it has waited for long.
+// PendingOutcome explains why a Service still has no address after syncer.ReportDelay.
 func Waits(l *clusterv1.LoadBalancer) Verdict {
-	v := verdict(metav1.ConditionFalse, clusterv1.ReasonPending, "The hub has not answered yet: ask its operator whether fairlead manager runs")
+	v := verdict(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the platform team to check that the Fairlead manager is running")
 	if l != nil {
 		for _, kind := range []string{clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed} {
 			if c := current(l, kind); c != nil && c.Status != metav1.ConditionTrue {
-				v = verdict(metav1.ConditionFalse, c.Reason, c.Message)
+				v = verdict(metav1.ConditionFalse, c.Reason, serviceMessage(c))
 				break
 			}
 		}
@@ -134,10 +137,32 @@ func Waits(l *clusterv1.LoadBalancer) Verdict {
 	return v
 }
 
+// serviceFields replaces LoadBalancer field paths with the Service settings that they come from.
+var serviceFields = strings.NewReplacer(
+	"spec.className", "spec.loadBalancerClass or annotation "+v1alpha1.AnnotationClass,
+	"spec.sourceRanges", "spec.loadBalancerSourceRanges",
+	"spec.sessionAffinityTimeout", "spec.sessionAffinityConfig",
+	"spec.proxyProtocol", "annotation "+v1alpha1.AnnotationProxyProtocol,
+	"spec.drainTimeout", "annotation "+v1alpha1.AnnotationDrainTimeout,
+)
+
+// serviceMessage rewords a LoadBalancer condition for the Service's owner, who cannot see the hub.
+func serviceMessage(c *metav1.Condition) string {
+	switch {
+	case c.Reason == clusterv1.ReasonNoProxies:
+		return "No load balancer proxy is running for this Service; contact the platform team"
+	case c.Reason == clusterv1.ReasonNoClass:
+		return "There is no default load balancer class; set the annotation " + v1alpha1.AnnotationClass + ", or ask the platform team to configure a default"
+	case c.Type == clusterv1.ConditionAccepted:
+		return "The load balancer configuration was rejected: " + serviceFields.Replace(c.Message)
+	}
+	return serviceFields.Replace(c.Message)
+}
+
 func (p Problem) text() string {
 	switch {
 	case p.Port != 0 && strings.Contains(p.Message, fmt.Sprintf("%s/%d ", p.Protocol, p.Port)):
-		return p.Message // which names the port
+		return p.Message // the message already names the port
 	case p.Port != 0:
 		return fmt.Sprintf("Port %d/%s: %s", p.Port, p.Protocol, p.Message)
 	case p.Field != "":
@@ -146,12 +171,13 @@ func (p Problem) text() string {
 	return p.Message
 }
 
-// passing tells the reasons that ask nothing of anybody.
+// isTransient reports whether a reason resolves without user action.
 func passing(reason string) bool {
 	return reason == clusterv1.ReasonPending || reason == clusterv1.ReasonWaitingForProxies || reason == clusterv1.ReasonDeleting
 }
 
-// current is a condition that speaks of the present generation.
+// currentCondition returns a condition of l, or nil if it is missing or describes another
+// generation.
 func current(l *clusterv1.LoadBalancer, kind string) *metav1.Condition {
 	c := meta.FindStatusCondition(l.Status.Conditions, kind)
 	if c == nil || c.ObservedGeneration != l.Generation {
@@ -170,7 +196,7 @@ func allRefused(s *v1.Service, problems []Problem) bool {
 	return n > 0 && n == len(s.Spec.Ports)
 }
 
-// portProblems are those of single ports, in the Service's order.
+// portProblems returns the problem of each failing port, in the order of spec.ports.
 func portProblems(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) []Problem {
 	var out []Problem
 	for _, p := range s.Spec.Ports {
