@@ -15,7 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// refusedAll is why no port can be served at all; false: some can.
+// rejectionOfAllPorts returns the problem that prevents every port from being served, or false if
+// at least one port is valid.
 func refusedAll(problems []lb.Problem, ports []clusterv1.Port) (lb.Problem, bool) {
 	if p, ok := translate.RefusalOfAll(problems); ok {
 		return p, true
@@ -31,7 +32,8 @@ func refusedAll(problems []lb.Problem, ports []clusterv1.Port) (lb.Problem, bool
 	return last, len(ports) > 0
 }
 
-// Bounds of what a status says of a selector, and of what it selects; a tenant may write more than fits.
+// These limits keep the status within its schema, however long the selector is and however many
+// TargetGroups it matches.
 const (
 	maxSelector = 4000
 	maxTargets  = 1000
@@ -56,7 +58,7 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 	}
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 
-	// The first rung that fails is the reason of Ready.
+	// Ready takes its reason and message from the first condition that fails.
 	var cause *diag.Problem
 	fail := func(reason, message string) {
 		if cause == nil {
@@ -73,14 +75,14 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 	case ok:
 		set(clusterv1.ConditionAddressGranted, yes, reason, message)
 	case refused:
-		set(clusterv1.ConditionAddressGranted, no, clusterv1.ReasonPending, "no address is granted before the LoadBalancer is accepted")
+		set(clusterv1.ConditionAddressGranted, no, clusterv1.ReasonPending, "no address is allocated until the configuration is accepted")
 	default:
 		set(clusterv1.ConditionAddressGranted, no, reason, message)
 		fail(reason, message)
 	}
 	switch {
 	case refused:
-		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "nothing is served before the LoadBalancer is accepted")
+		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served until the configuration is accepted")
 	case b.Programmed.OK:
 		set(clusterv1.ConditionProgrammed, yes, b.Programmed.Reason, b.Programmed.Message)
 	default:
@@ -104,7 +106,7 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 	return s
 }
 
-// located is a Problem's message after the field that it is about.
+// messageWithField returns the message of p, prefixed with its field path if it has one.
 func located(p lb.Problem) string {
 	if p.Field == "" {
 		return p.Message
@@ -112,13 +114,14 @@ func located(p lb.Problem) string {
 	return p.Field + ": " + p.Message
 }
 
-// degraded says what is amiss with a LoadBalancer that is served; empty: nothing.
+// degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.
+// The reason is empty if there is no problem.
 func degraded(f *Request, b Status) (reason, message string) {
 	ports, failed := b.Ports, FailedPorts(b.Ports)
 	amiss := membersAmiss(f.Resolved, &f.LoadBalancer.Status)
 	switch failure := trafficFailure(f, b); {
 	case len(failed) > 0 && len(failed) == len(ports):
-		return clusterv1.ReasonNotServed, "no port is served everywhere: " + PortErrors(failed)
+		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
 	case len(failed) > 0:
 		return clusterv1.ReasonPartlyServed, "some ports are not served: " + PortErrors(failed)
 	case failure != nil:
@@ -170,7 +173,8 @@ func trafficFailure(f *Request, b Status) *diag.Problem {
 	return nil
 }
 
-// membersAmiss is what the controller of members says that clients would notice; empty: nothing.
+// targetSyncProblem returns the problem with the selected Machines or Nodes that the targetsync
+// controller reported in s, or the zero Problem if there is none.
 func membersAmiss(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
 	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsFollowed)
 	switch {
@@ -179,9 +183,9 @@ func membersAmiss(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Pro
 	case c.Status != metav1.ConditionTrue:
 		return diag.Problem{Reason: c.Reason, Message: c.Message}
 	case len(s.Targets) == 0:
-		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector: label one, or mend the selector; clients are refused meanwhile", kind)}
+		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; add the labels or fix the selector", kind)}
 	case len(s.ActiveTargets) == 0:
-		return diag.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target takes new connections: status.targets says why of each"}
+		return diag.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target accepts new connections; see status.targets for the reasons"}
 	}
 	return diag.Problem{}
 }
@@ -192,14 +196,15 @@ func PortErrors(failed []clusterv1.PortStatus) string {
 	for _, p := range failed {
 		name, message := fmt.Sprintf("%s/%d ", p.Protocol, p.Port), strings.TrimSuffix(p.Message, ".")
 		if strings.Contains(message, name) {
-			name = "" // it is named once
+			name = "" // The message already names the port.
 		}
 		out = append(out, fmt.Sprintf("%s%s (%s)", name, p.Error, message))
 	}
 	return diag.Clauses(out, 3)
 }
 
-// mirror shows what the provider object says of itself, in the proposal's conditions; without one they are nobody's.
+// copyProviderConditions copies the provider object's conditions to s, and removes those that the
+// object does not report.
 func mirror(s *clusterv1.LoadBalancerStatus, conditions []metav1.Condition, generation int64) {
 	for _, kind := range []string{clusterv1.ConditionExists, clusterv1.ConditionMatchesConfig, clusterv1.ConditionDNSResolvable} {
 		if c := meta.FindStatusCondition(conditions, kind); c != nil {

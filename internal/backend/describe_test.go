@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// However much a tenant selects, and however it says so, the API server takes the status.
+// The status must pass schema validation even with a huge selector and many TargetGroups.
 func TestAStatusFitsWhateverIsSelected(t *testing.T) {
 	req := &Request{LoadBalancer: &clusterv1.LoadBalancer{}, Selection: Selection{Selector: strings.Repeat("example.com/a=b,", 20000)}}
 	for i := range 1500 {
@@ -18,21 +18,21 @@ func TestAStatusFitsWhateverIsSelected(t *testing.T) {
 	}
 	s := Describe(req, Status{})
 	if len(s.TargetSelector) > 4096 || !strings.HasPrefix(s.TargetSelector, "example.com/a=b,") || !strings.HasSuffix(s.TargetSelector, "…") {
-		t.Errorf("a selector of %d characters", len(s.TargetSelector))
+		t.Errorf("got a selector of %d characters, want it truncated to at most 4096", len(s.TargetSelector))
 	}
 	if len(s.Targets) != 1000 || s.Targets[0].Name != "group-0000" {
-		t.Errorf("%d targets", len(s.Targets))
+		t.Errorf("got %d targets, want the first 1000", len(s.Targets))
 	}
 }
 
 func TestAPortIsNamedOnce(t *testing.T) {
 	for message, want := range map[string]string{
 		"Port TCP/9100 of 192.0.2.7 is held by LoadBalancer api.": "PortInUse (Port TCP/9100 of 192.0.2.7 is held by LoadBalancer api)",
-		"Something else has it.":                                  "TCP/9100 PortInUse (Something else has it)",
-		"Port TCP/91000 is another.":                              "TCP/9100 PortInUse (Port TCP/91000 is another)",
+		"Address already in use.":                                 "TCP/9100 PortInUse (Address already in use)",
+		"Port TCP/91000 is in use.":                               "TCP/9100 PortInUse (Port TCP/91000 is in use)",
 	} {
 		if got := PortErrors([]clusterv1.PortStatus{{Port: 9100, Protocol: clusterv1.ProtocolTCP, Error: "PortInUse", Message: message}}); got != want {
-			t.Errorf("%q, wanted %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

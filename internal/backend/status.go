@@ -56,7 +56,7 @@ func Unmet(reason, message string) Outcome { return Outcome{false, reason, messa
 
 // AwaitingAddress is the Programmed outcome of a LoadBalancer without an address.
 func AwaitingAddress() Outcome {
-	return Unmet(clusterv1.ReasonPending, "nothing is served before an address is granted")
+	return Unmet(clusterv1.ReasonPending, "no traffic is served until an address is allocated")
 }
 
 // NoPortServed is the Programmed outcome when every port has failed.
@@ -89,7 +89,7 @@ func FailedPorts(ports []clusterv1.PortStatus) []clusterv1.PortStatus {
 // ResourceState is the state of a Kubernetes object to which a backend delegates a LoadBalancer.
 type ResourceState struct {
 	Addresses []clusterv1.LoadBalancerAddress
-	// From follows the addresses in a message and names their source.
+	// AddressSource names the source of the addresses. Messages append it to the address list.
 	From string
 	// Reason and Message are set while the object is not ready.
 	Reason, Message string
@@ -99,7 +99,7 @@ type ResourceState struct {
 	RequeueAfter time.Duration
 }
 
-// Port is what the implementation says of a port; false: nothing.
+// Port returns the status of a failed port, or false if the object reports no error for it.
 func (s *ResourceState) Port(number int32, protocol clusterv1.Protocol) (clusterv1.PortStatus, bool) {
 	i := slices.IndexFunc(s.Ports, func(p clusterv1.PortStatus) bool { return p.Port == number && p.Protocol == protocol })
 	if i < 0 {

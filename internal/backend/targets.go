@@ -111,7 +111,7 @@ func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, ente
 		case s.Gone:
 			return proxies
 		}
-		s.Waits += "; and for proxies: " + ack.Names(proxies.Against)
+		s.Waits += "; also waiting for proxies: " + ack.Names(proxies.Against)
 		return s
 	}, nil
 }

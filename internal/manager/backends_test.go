@@ -24,7 +24,7 @@ func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
 	}
 	registry := newState(&setup.Manager{Manager: mgr}, Options{Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry()}).backends()
 	if got := registry[0].Type(); got != translate.BackendProxy {
-		t.Errorf("the default backend is %q", got)
+		t.Errorf("got default backend %q, want the proxy backend", got)
 	}
 	seen := map[translate.BackendType]bool{}
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[v1alpha1.LoadBalancerClassSpec]()) {

@@ -1,12 +1,14 @@
-// Package manager wires the manager's controllers to the hub:
+// Package manager sets up the controllers that run in the hub, and the in-memory state that they
+// share:
 //
-//	informers ─┬─▶ ledger.Keeper  (Address, AddressPool)          memory
-//	           ├─▶ fleet.Fleet    (Proxy, Lease; ProxyReport)     memory
-//	           ├─▶ kit.Versions   (what was first seen when)      memory
-//	           └─▶ queues ─▶ reconcilers, one folder a kind       writes
+//	informers ─┬─▶ allocator.Allocator   (Address, AddressPool)
+//	           ├─▶ proxytracker.Tracker  (Proxy, Lease, ProxyReport)
+//	           ├─▶ kube.Versions         (resource version of each change)
+//	           └─▶ work queues ─▶ reconcilers
 //
-// Every write asks lead.Guard first: does this manager lead, and is the hub the one that its memory is of?
+// Before every write, leader.WriteFence checks that this replica is the leader and that the hub was
+// not restored or replaced.
 //
-// The memory runs on standby too. Reconcilers run in the leader only, and start
-// once all memory is complete: nothing is granted or released from half a view.
+// Standby replicas maintain the state too. Reconcilers run only in the leader and start after the
+// state has synced, so they never allocate or release an address based on partial data.
 package manager

@@ -35,7 +35,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
-// All names all controllers.
+// ControllerNames returns the names of all controllers.
 func All() []string {
 	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, targetgroup.Name}, capicontroller.Names()...)
 }
@@ -50,17 +50,17 @@ type Intervals struct {
 	Poll time.Duration
 }
 
-// Options of the controllers.
+// Options configures the controllers.
 type Options struct {
 	Intervals Intervals
 	Logger    *slog.Logger
-	// Controllers to run, of All.
+	// Controllers is the subset of ControllerNames to run.
 	Controllers []string
 	// Watcher lists and watches ProxyReports.
 	Watcher client.WithWatch
-	// Guard says why nothing may be written now, and hears of versions that go back; nil: everything may be.
-	Guard *leader.Guard
-	// Metrics are registered here.
+	// WriteFence blocks writes after a loss of leadership or a hub restore. If it is nil, all writes
+	// are allowed.
+	Guard   *leader.Guard
 	Metrics prometheus.Registerer
 }
 
@@ -68,7 +68,7 @@ type Options struct {
 func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	for _, name := range o.Controllers {
 		if !slices.Contains(All(), name) {
-			return fmt.Errorf("controller %q: there are %s", name, strings.Join(All(), ", "))
+			return fmt.Errorf("unknown controller %q; valid controllers are %s", name, strings.Join(All(), ", "))
 		}
 	}
 	if err := mgr.GetFieldIndexer().IndexField(ctx, &v1alpha1.Tenant{}, kube.TenantByNamespace, func(obj client.Object) []string {
@@ -118,7 +118,7 @@ func (s *state) backends() backend.Registry {
 			Queue: s.loadBalancers, Addresses: s.addresses.Queue, QuotaUsed: s.services.Count, ProxiesFor: s.groups.Proxies, Now: time.Now,
 		}),
 		provider.New(provider.Options{
-			Logger: s.Logger.With("part", "providerkind"), Client: m.Client, Cache: m.GetCache(), Reader: m.GetAPIReader(), Kinds: m.GetRESTMapper(),
+			Logger: s.Logger.With("part", "provider"), Client: m.Client, Cache: m.GetCache(), Reader: m.GetAPIReader(), Kinds: m.GetRESTMapper(),
 			Follow: m.StartInformer, Now: time.Now,
 		}),
 		s.services,
@@ -148,9 +148,9 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 			}),
 			s.addresses,
 			adoption.New(adoption.Options{Logger: s.logger("adoption"), Client: m.Client, Keeper: s.keeper, Fleet: s.fleet, Events: fencing}),
-			leaserefresh.New(leaserefresh.Options{Logger: s.logger("ask"), Client: m.Client, Fleet: s.fleet}),
+			leaserefresh.New(leaserefresh.Options{Logger: s.logger("leaserefresh"), Client: m.Client, Fleet: s.fleet}),
 			proxyfencing.New(proxyfencing.Options{
-				Logger: s.logger("machine"), Client: m.Client, Reader: m.GetAPIReader(), Kinds: m.GetRESTMapper(), Fleet: s.fleet,
+				Logger: s.logger("proxyfencing"), Client: m.Client, Reader: m.GetAPIReader(), Kinds: m.GetRESTMapper(), Fleet: s.fleet,
 				PoolsServedBy: s.keeper.PoolsServedBy, Events: fencing,
 			}),
 		},

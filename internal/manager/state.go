@@ -38,7 +38,7 @@ type state struct {
 	services *service.Services
 	synced   []func() bool
 
-	// These receive changes to the state.
+	// These controllers are notified when the state changes.
 	loadBalancers *kube.Queue
 	addresses     *address.Reconciler
 	pools         *addresspool.Reconciler
@@ -49,10 +49,10 @@ type state struct {
 func newState(m *setup.Manager, o Options) *state {
 	s := &state{Options: o, mgr: m, versions: kube.NewVersions(), loadBalancers: &kube.Queue{}}
 	enqueue := func(ref ipam.Ref) { s.loadBalancers.Add(ref.Namespace, ref.Name) }
-	s.fleet = proxytracker.New(proxytracker.Options{Logger: o.Logger.With("part", "fleet"), Now: time.Now, Lease: s.readLease, LeaseTimeout: o.Intervals.ProxyLease, WentBack: s.wentBack})
+	s.fleet = proxytracker.New(proxytracker.Options{Logger: o.Logger.With("part", "proxytracker"), Now: time.Now, Lease: s.readLease, LeaseTimeout: o.Intervals.ProxyLease, WentBack: s.wentBack})
 	s.runner = s.fleet.Runner(proxytracker.Source{Cache: m.GetCache(), Watcher: o.Watcher})
 	s.keeper = allocator.New(allocator.Options{
-		Logger: o.Logger.With("part", "ledger"), Client: m.Client, Reader: m.GetAPIReader(),
+		Logger: o.Logger.With("part", "allocator"), Client: m.Client, Reader: m.GetAPIReader(),
 		Settled: s.settled, Trouble: s.fleet.Trouble, PoolsOf: s.poolsOf, Wake: enqueue, Changed: s.sumsChanged,
 	})
 	s.addresses = address.New(address.Options{
@@ -80,7 +80,7 @@ func newState(m *setup.Manager, o Options) *state {
 
 func (s *state) logger(name string) *slog.Logger { return s.Logger.With("controller", name) }
 
-// remember feeds the ledger and the versions, on standby too.
+// addEventHandlers connects the informers to the in-memory state.
 func (s *state) remember(ctx context.Context) error {
 	observe := func(o client.Object) { s.versions.Of(o) }
 	for _, m := range []struct {
@@ -117,7 +117,8 @@ func (s *state) remember(ctx context.Context) error {
 	return nil
 }
 
-// following has the guard look at what each object follows before its handler takes it in.
+// withRollbackDetection passes each update to the write fence before h, so that the fence can
+// detect a decreasing resource version.
 func (s *state) following(h toolscache.ResourceEventHandler) toolscache.ResourceEventHandler {
 	if s.Guard == nil {
 		return h
@@ -141,12 +142,12 @@ func (s *state) wentBack(what, before, now string) {
 	}
 }
 
-// Complete waits until all memory is complete.
+// waitForSync blocks until the in-memory state has synced.
 func (s *state) complete(ctx context.Context) error {
 	for !s.done() {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for the ledger: %w", ctx.Err())
+			return fmt.Errorf("waiting for caches to sync: %w", ctx.Err())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -167,7 +168,8 @@ func (s *state) readLease(ctx context.Context, name string) (*coordinationv1.Lea
 	return l, s.mgr.GetAPIReader().Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, l)
 }
 
-// settled says whether every proxy that may serve has applied the Addresses up to a version.
+// addressesApplied reports whether every proxy in a pool has applied the Addresses up to the given
+// resource version. It ignores fenced and decommissioned proxies.
 func (s *state) settled(proxyPool string, addresses ack.Version) bool {
 	for _, p := range s.fleet.Pool(proxyPool) {
 		if !p.Out && (!p.Reported || p.Through[ack.Addresses] < addresses) {
@@ -177,11 +179,11 @@ func (s *state) settled(proxyPool string, addresses ack.Version) bool {
 	return true
 }
 
-// poolsOf names the AddressPools of the classes that a pool of proxies serves.
+// poolsOf returns the AddressPools of all classes that use a proxy pool.
 func (s *state) poolsOf(proxyPool string) []string {
 	list := &v1alpha1.LoadBalancerClassList{}
 	if err := s.mgr.GetCache().List(context.Background(), list, client.UnsafeDisableDeepCopy); err != nil {
-		s.Logger.Error("classes can't be listed", "err", err)
+		s.Logger.Error("failed to list LoadBalancerClasses", "err", err)
 	}
 	var out []string
 	for i := range list.Items {

@@ -27,8 +27,8 @@ func (Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone 
 func (Backend) Ensure(_ context.Context, req *backend.Request) (backend.Status, error) {
 	ref := req.Class.Spec.HooksOnly.InfrastructureRef
 	s := backend.Status{
-		Allocated:  backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("whoever manages %s %s gives the address", ref.Kind, ref.Name)),
-		Programmed: backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("nobody here looks whether %s %s serves", ref.Kind, ref.Name)),
+		Allocated:  backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("the address is assigned by the controller of %s %s", ref.Kind, ref.Name)),
+		Programmed: backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("%s %s is managed externally, and Fairlead does not check its status", ref.Kind, ref.Name)),
 		Ports:      req.PortStatuses(nil),
 	}
 	if e := req.LoadBalancer.Spec.Endpoint; e != nil && e.Host != "" {
@@ -53,7 +53,7 @@ func (Backend) Forget(context.Context, ipam.Ref) error { return nil }
 // Targets implements backend.Backend.
 func (Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	ref := req.Class.Spec.HooksOnly.InfrastructureRef
-	return &observer{TargetRequest: req, who: fmt.Sprintf("whoever manages %s %s", ref.Kind, ref.Name)}
+	return &observer{TargetRequest: req, who: fmt.Sprintf("the controller of %s %s", ref.Kind, ref.Name)}
 }
 
 // observer reads the annotations of Machines. A draining target whose Machine no longer exists is gone.

@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// Whoever manages the load balancer gives the address, as spec.endpoint says it, and is asked for nothing else.
 func TestALoadBalancerOfOthersIsReady(t *testing.T) {
 	for host, want := range map[string]string{"": "", "192.0.2.200": "IP 192.0.2.200 IPv4", "api.example.com": "Hostname api.example.com "} {
 		req := &backend.Request{LoadBalancer: &clusterv1.LoadBalancer{}, Class: &v1alpha1.LoadBalancerClass{}, Selection: backend.Selection{Groups: make([]v1alpha1.TargetGroup, 1)}}

@@ -106,7 +106,8 @@ func (k *Kinds) watchKind(ctx context.Context, kind schema.GroupVersionKind) err
 	return nil
 }
 
-// pull writes the endpoint that the provider object has to a LoadBalancer that says none. lack is why that can't be.
+// copyEndpoint copies the provider object's endpoint to a LoadBalancer that has none. It returns a
+// Problem if the API server rejects the endpoint as invalid.
 func (k *Kinds) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (lack *diag.Problem, err error) {
 	if e.Host == "" || l.Spec.Endpoint != nil && (l.Spec.Endpoint.Host != "" || l.Spec.Endpoint.Port != 0) {
 		return nil, nil
@@ -116,9 +117,9 @@ func (k *Kinds) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1
 	err = k.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 	switch {
 	case apierrors.IsInvalid(err):
-		return &diag.Problem{Reason: clusterv1.ReasonEndpointDiffers, Message: fmt.Sprintf("the provider object's endpoint can be no LoadBalancer's, set spec.endpoint: %v", err)}, nil
+		return &diag.Problem{Reason: clusterv1.ReasonEndpointDiffers, Message: fmt.Sprintf("the provider object's endpoint is not valid for a LoadBalancer; set spec.endpoint manually: %v", err)}, nil
 	case err != nil:
-		return nil, fmt.Errorf("noting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		return nil, fmt.Errorf("setting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	*l = *next
 	return nil, nil

@@ -1,16 +1,16 @@
-// Package provider has LoadBalancers served by provider kinds: objects of infrastructure.cluster.x-k8s.io, each of which stands for
-// one load balancer outside, that a program of its own sees to (package provider is for its authors).
+// Package provider is the backend that delegates a LoadBalancer to a provider object: an object in
+// the infrastructure.cluster.x-k8s.io group whose controller manages one external load balancer.
 //
-//	class with infrastructureTemplate ─▶ object of the LoadBalancer's name, made from the template ─┐
-//	spec.infrastructureRef ────────────▶ object that a person made, and that nobody else has ───────┴─▶ owned by the LoadBalancer
-//	LoadBalancer.spec.endpoint ─▶ object.spec.endpoint, until something is outside; then the object's ─▶ LoadBalancer.spec.endpoint
-//	object.status ─▶ State
+// The backend clones the object from the class's infrastructureTemplate, or adopts the unowned
+// object named in spec.infrastructureRef. It copies spec.endpoint to the object until the external
+// load balancer exists. After that, the object's endpoint is copied to a LoadBalancer that has
+// none.
 //
-// Which object a LoadBalancer has is noted on the LoadBalancer before anything is made or adopted: whoever stops between two writes, or
-// changes what the LoadBalancer or its class says, leaves nothing behind that nobody knows of. An object that it has no longer is
-// deleted where it was made from a template, and left to people where they made it: what is outside goes on.
+// An annotation on the LoadBalancer records the object before it is created or adopted, so a crash
+// or a spec change cannot leak it. When a LoadBalancer switches objects, a cloned object is
+// deleted. An adopted object only loses its owner reference and keeps working.
 //
-// The kinds are the hub's to install, at any time, as are the rights to them. So one is watched from when the first LoadBalancer needs
-// it and it can be read; until then its LoadBalancers say what is missing, and are looked at again every 15 s. Objects are unstructured:
-// nothing is known of a kind but the contract.
+// Provider CRDs and RBAC permissions can be installed at any time, so a kind is watched from its
+// first use. Until it is readable, its LoadBalancers report the problem and are retried every 15
+// seconds. Objects are unstructured, because only the fields of the provider contract are known.
 package provider

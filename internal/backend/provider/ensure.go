@@ -21,12 +21,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// moveLabel has clusterctl move an object along with its LoadBalancer, be that owned by a Cluster or not. One that were left behind would be
-// collected as garbage once its LoadBalancer is gone there, and what is outside deleted with it.
+// moveLabel makes clusterctl move a provider object even if no Cluster owns its LoadBalancer. An
+// object left in the source cluster would be garbage collected, which deletes the external load
+// balancer.
 const moveLabel = "clusterctl.cluster.x-k8s.io/move"
 
-// ensure makes or adopts the object, tells it the endpoint, and returns what it says. Where the whole LoadBalancer is refused, its class is
-// gone, or its Cluster is paused, the object stays as it is. An error is one of the API server's: try again.
+// ensure creates or adopts the provider object, sets its endpoint and returns its state. It changes
+// nothing if the LoadBalancer is rejected, its class is missing or its Cluster is paused. Errors
+// come from the API server and should be retried.
 func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
 	l := w.LoadBalancer
 	_, refused := translate.RefusalOfAll(w.Problems)
@@ -57,7 +59,7 @@ func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
 		if t == nil && o == nil && template == nil {
 			t = missing(l, want)
 		}
-		if t == nil && has { // the one before is given up once there is another
+		if t == nil && has { // Release the previous object only if the new one is usable.
 			if t = drains(l, have); t == nil {
 				t, err = k.leave(ctx, l, have)
 			}
@@ -81,7 +83,7 @@ func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
 		return stopped(t), nil
 	}
 	if o.GetDeletionTimestamp() != nil {
-		return stopped(problem(clusterv1.ReasonWaitingForProvider, "%s is being deleted; where it was made from a template, it is made anew once it is gone", want.text(l.Namespace))), nil
+		return stopped(problem(clusterv1.ReasonWaitingForProvider, "%s is being deleted; if it was created from a template, it will be recreated", want.text(l.Namespace))), nil
 	}
 	differs, t, err := k.tell(ctx, l, want, o)
 	switch {
@@ -95,12 +97,12 @@ func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
 		out.Reason, out.Message = clusterv1.ReasonEndpointDiffers, differs
 	}
 	if !contract.Endpoint(cluster).Empty() && l.Spec.Role != clusterv1.RoleWorkload {
-		out.Endpoint = clusterv1.Endpoint{} // a control plane's LoadBalancer is told the Cluster's, which goes before
+		out.Endpoint = clusterv1.Endpoint{} // For a control plane, the Cluster's endpoint takes precedence.
 	}
 	return out, nil
 }
 
-// asItIs is what an object says that nothing is done to.
+// observe returns the state of the current provider object without modifying it.
 func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, paused string) (State, error) {
 	out := State{}
 	if has {
@@ -114,7 +116,7 @@ func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have refe
 		}
 		if o != nil && OwnerOf(o) == l.Name {
 			out = k.state(have, o)
-			out.Endpoint = clusterv1.Endpoint{} // nothing is written while all stays as it is
+			out.Endpoint = clusterv1.Endpoint{} // Prevent the caller from updating spec.endpoint.
 		}
 	}
 	if paused != "" {
@@ -126,7 +128,8 @@ func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have refe
 	return out, nil
 }
 
-// kept is what the object says that a LoadBalancer has, while trouble keeps what is wanted from being done: what is outside goes on.
+// observeBlocked returns the state of the current provider object, which keeps serving, with the
+// reason and message of t.
 func (k *Kinds) kept(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, t *trouble) (State, error) {
 	out, err := k.asItIs(ctx, l, have, has, "")
 	if err != nil || out.Unread {
@@ -136,29 +139,31 @@ func (k *Kinds) kept(ctx context.Context, l *clusterv1.LoadBalancer, have refere
 	return out, nil
 }
 
-// drains says which target of a LoadBalancer's is on its way out of an object: another one can't know when that is done; nil: none is.
+// pendingDrain returns a blocker if a target is still draining from the provider object, or nil. A
+// replacement object could not report when that drain completes.
 func drains(l *clusterv1.LoadBalancer, of reference) *trouble {
 	for _, t := range l.Status.Targets {
 		switch lifecycle.State(t.State) {
 		case lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
-			return problem(clusterv1.ReasonWaitingForProvider, "target %s is %s in %s, which is given up once that is done", t.Name, t.State, of.text(l.Namespace))
+			return problem(clusterv1.ReasonWaitingForProvider, "target %s is %s in %s, which cannot be replaced until the target has drained", t.Name, t.State, of.text(l.Namespace))
 		}
 	}
 	return nil
 }
 
-// Still is why nothing of a LoadBalancer's may be touched now; "": it may.
+// PauseReason returns why reconciliation of l is paused, or "" if it is not.
 func (k *Kinds) Still(ctx context.Context, l *clusterv1.LoadBalancer) (string, error) {
 	_, still, err := k.clusterOf(ctx, l)
 	return still, err
 }
 
-// clusterOf reads the Cluster of a LoadBalancer, nil if it has none, and says why nothing of the LoadBalancer's may be touched now.
+// clusterOf returns the Cluster of l, or nil if it has none, and the reason why reconciliation of l
+// is paused, if any.
 func (k *Kinds) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *unstructured.Unstructured, still string, err error) {
 	if name := lifecycle.ClusterName(l); name != "" {
 		c, err = contract.Get(ctx, k.Reader, k.Kinds, types.NamespacedName{Namespace: l.Namespace, Name: name})
 		if apierrors.IsForbidden(err) {
-			return nil, fmt.Sprintf("whether Cluster %s is paused can't be read: apply config/rbac/hub (%v)", name, err), nil
+			return nil, fmt.Sprintf("the manager lacks RBAC permission to check whether Cluster %s is paused; apply config/rbac/hub (%v)", name, err), nil
 		}
 	}
 	switch {
@@ -170,7 +175,7 @@ func (k *Kinds) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *un
 	case contract.IsPaused(c):
 		still = fmt.Sprintf("Cluster %s is paused", c.GetName())
 	case hasAnnotation(c, clusterv1.MoveAnnotation):
-		still = fmt.Sprintf("Cluster %s moves to another hub", c.GetName())
+		still = fmt.Sprintf("Cluster %s is being moved to another hub", c.GetName())
 	}
 	return c, still, nil
 }
@@ -180,7 +185,7 @@ func hasAnnotation(o client.Object, key string) bool {
 	return has
 }
 
-// read gets an object; nil: it isn't there.
+// read returns an object, or nil if it does not exist.
 func (k *Kinds) read(ctx context.Context, from client.Reader, kind schema.GroupVersionKind, namespace, name string) (*unstructured.Unstructured, error) {
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(kind)
@@ -193,23 +198,24 @@ func (k *Kinds) read(ctx context.Context, from client.Reader, kind schema.GroupV
 	return o, nil
 }
 
-// note writes on a LoadBalancer which object it has; "": none.
+// recordReference stores the provider object reference in an annotation on l. An empty reference
+// removes the annotation.
 func (k *Kinds) note(ctx context.Context, l *clusterv1.LoadBalancer, of string) error {
 	old := l.DeepCopy()
 	if delete(l.Annotations, v1alpha1.AnnotationImplementedBy); of != "" {
 		metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationImplementedBy, of)
 	}
 	if err := k.Client.Patch(ctx, l, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
-		return fmt.Errorf("noting the provider object of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		return fmt.Errorf("recording the provider object of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil
 }
 
 func missing(l *clusterv1.LoadBalancer, of reference) *trouble {
-	return problem(clusterv1.ReasonProviderObjectNotFound, "spec.infrastructureRef: there is no %s: create it, or mend the reference", of.text(l.Namespace))
+	return problem(clusterv1.ReasonProviderObjectNotFound, "spec.infrastructureRef: %s not found; create it or fix the reference", of.text(l.Namespace))
 }
 
-// foreign says why an object isn't the LoadBalancer's to have; nil: it is, or there is none.
+// ownershipConflict returns why l must not use o. It returns nil if l may use o or o is nil.
 func (k *Kinds) foreign(l *clusterv1.LoadBalancer, of reference, template *clusterv1.ObjectReference, o *unstructured.Unstructured) *trouble {
 	if o == nil {
 		return nil
@@ -217,16 +223,16 @@ func (k *Kinds) foreign(l *clusterv1.LoadBalancer, of reference, template *clust
 	by, _, other := owner(o)
 	switch {
 	case other != "":
-		return problem(clusterv1.ReasonProviderObjectOwned, "%s is controlled by %s, and left as it is: name one that is free", of.text(l.Namespace), other)
+		return problem(clusterv1.ReasonProviderObjectOwned, "%s is already controlled by %s; reference an object that has no owner", of.text(l.Namespace), other)
 	case by != "" && by != l.Name:
-		return problem(clusterv1.ReasonProviderObjectOwned, "%s is LoadBalancer %s's: name one that is free", of.text(l.Namespace), by)
+		return problem(clusterv1.ReasonProviderObjectOwned, "%s is already owned by LoadBalancer %s; reference an object that has no owner", of.text(l.Namespace), by)
 	case by == "" && template != nil && !hasAnnotation(o, v1alpha1.AnnotationTemplate):
-		return problem(clusterv1.ReasonProviderObjectOwned, "%s wasn't made for this LoadBalancer, and is left as it is: rename one of the two, or name it in spec.infrastructureRef of a LoadBalancer without a class", of.text(l.Namespace))
+		return problem(clusterv1.ReasonProviderObjectOwned, "%s already exists and was not created for this LoadBalancer; rename one of them, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", of.text(l.Namespace))
 	}
 	return nil
 }
 
-// make makes an object from the template of a class.
+// create creates the provider object from the class's template.
 func (k *Kinds) make(ctx context.Context, l *clusterv1.LoadBalancer, of reference, kind schema.GroupVersionKind, template *clusterv1.ObjectReference) (*unstructured.Unstructured, *trouble, error) {
 	if template == nil {
 		return nil, missing(l, of), nil
@@ -238,23 +244,23 @@ func (k *Kinds) make(ctx context.Context, l *clusterv1.LoadBalancer, of referenc
 	o := cloned(l, of, kind, from)
 	err = k.Client.Create(ctx, o, client.FieldOwner(kube.FieldManager))
 	switch {
-	case apierrors.IsAlreadyExists(err): // the cache lags
+	case apierrors.IsAlreadyExists(err): // The cache is stale.
 		o, err = k.read(ctx, k.Reader, kind, l.Namespace, of.Name)
 		if err == nil && o == nil {
 			err = apierrors.NewConflict(schema.GroupResource{Group: of.Group, Resource: of.Kind}, of.Name, err)
 		}
 		return o, nil, err
-	case apierrors.IsNotFound(err): // its CRD was deleted
+	case apierrors.IsNotFound(err): // The CRD was deleted.
 		return nil, notInstalled(of.GroupKind), nil
 	}
-	if t, err = refusedBy(err, "making", of.text(l.Namespace)); err != nil || t != nil {
+	if t, err = refusedBy(err, "creating", of.text(l.Namespace)); err != nil || t != nil {
 		return nil, t, err
 	}
-	k.Logger.Info("provider object made", "loadbalancer", l.Namespace+"/"+l.Name, "kind", of.Kind, "template", template.Name)
+	k.Logger.Info("created provider object", "loadbalancer", l.Namespace+"/"+l.Name, "kind", of.Kind, "template", template.Name)
 	return o, nil, nil
 }
 
-// template reads the one of a class.
+// getTemplate reads a class's template from the system namespace.
 func (k *Kinds) template(ctx context.Context, of *clusterv1.ObjectReference) (*unstructured.Unstructured, *trouble, error) {
 	kind, t, err := k.served(schema.GroupKind{Group: of.APIGroup, Kind: of.Kind})
 	if err != nil || t != nil {
@@ -265,16 +271,16 @@ func (k *Kinds) template(ctx context.Context, of *clusterv1.ObjectReference) (*u
 	o.SetGroupVersionKind(kind)
 	err = k.Reader.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: of.Name}, o)
 	if apierrors.IsNotFound(err) {
-		return nil, problem(clusterv1.ReasonTemplateNotFound, "there is no %s, as the class says: the hub's operator creates it there, or mends spec.infrastructureTemplate", name), nil
+		return nil, problem(clusterv1.ReasonTemplateNotFound, "template %s not found; create it or fix spec.infrastructureTemplate of the LoadBalancerClass", name), nil
 	}
 	t, err = refusedBy(err, "reading", name)
 	return o, t, err
 }
 
-// cloned is a LoadBalancer's object as its template has it.
+// cloneTemplate builds the provider object for l from a template.
 func cloned(l *clusterv1.LoadBalancer, of reference, kind schema.GroupVersionKind, from *unstructured.Unstructured) *unstructured.Unstructured {
 	part := func(path ...string) map[string]any {
-		// What isn't as templates have it says nothing; the API server's schema sees to that.
+		// Treat malformed fields as absent. The template's CRD validates them.
 		m, _, _ := unstructured.NestedMap(from.Object, append([]string{"spec", "template"}, path...)...)
 		return m
 	}
@@ -312,8 +318,8 @@ func words(m map[string]any) map[string]string {
 	return out
 }
 
-// tell has the object be owned by the LoadBalancer, and have its endpoint before anything is outside. differs is
-// how what is outside has another one.
+// syncObject makes l the owner of o, and sets the endpoint of o unless the external load balancer
+// already exists. If that has a different endpoint, mismatch describes the difference.
 func (k *Kinds) tell(ctx context.Context, l *clusterv1.LoadBalancer, of reference, o *unstructured.Unstructured) (differs string, t *trouble, err error) {
 	next := o.DeepCopy()
 	if by, uid, _ := owner(o); by == "" || uid != l.UID {
@@ -334,7 +340,7 @@ func (k *Kinds) tell(ctx context.Context, l *clusterv1.LoadBalancer, of referenc
 	}})
 	if plan.Provider.Whole() {
 		if err := unstructured.SetNestedMap(next.Object, map[string]any{"host": plan.Provider.Host, "port": int64(plan.Provider.Port)}, "spec", "endpoint"); err != nil {
-			return "", problem(clusterv1.ReasonProviderObjectInvalid, "%s: spec.endpoint can't be set: %v", of.text(l.Namespace), err), nil
+			return "", problem(clusterv1.ReasonProviderObjectInvalid, "%s: cannot set spec.endpoint: %v", of.text(l.Namespace), err), nil
 		}
 	}
 	for _, p := range plan.Problems {
@@ -346,7 +352,7 @@ func (k *Kinds) tell(ctx context.Context, l *clusterv1.LoadBalancer, of referenc
 	return differs, t, err
 }
 
-// patch writes what differs of an object, if it is still as it was read.
+// patch writes the changes from o to next with optimistic locking, and updates o on success.
 func (k *Kinds) patch(ctx context.Context, o, next *unstructured.Unstructured, doing, what string) (*trouble, error) {
 	if equality.Semantic.DeepEqual(o.Object, next.Object) {
 		return nil, nil

@@ -23,7 +23,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// served is an object of kind Foo that is ready at an address.
+// readyObject returns a ready FooLoadBalancer with the given address.
 func served(name, address string) *unstructured.Unstructured {
 	o := object(1, map[string]any{"endpoint": at(address)}, map[string]any{
 		"endpoint": at(address), "conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)},
@@ -33,7 +33,7 @@ func served(name, address string) *unstructured.Unstructured {
 	return o
 }
 
-// hub has objects of kind Foo. forbidden is a kind that the manager may not read.
+// newTestBackend returns a Backend with a fake client. Reads of the kind named by forbidden fail.
 func hub(t *testing.T, forbidden string, objects ...client.Object) *Kinds {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -64,7 +64,7 @@ func hub(t *testing.T, forbidden string, objects ...client.Object) *Kinds {
 	})
 }
 
-// referring is a LoadBalancer of the hub that refers to an object of kind Foo.
+// loadBalancerFor returns a LoadBalancer that references the named FooLoadBalancer.
 func referring(to string) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
 	refer(l, to)
@@ -84,8 +84,8 @@ func (k *Kinds) owner(t *testing.T, name string) string {
 	return OwnerOf(o)
 }
 
-// An object serves until another one can take its place, and is not given up while a target is on its way out of it: the other
-// one never had that target, and would call it gone.
+// The current object must stay in use until its replacement is usable and no target is draining.
+// The replacement never had the draining target and would report it as removed too early.
 func TestTurningToAnotherObject(t *testing.T) {
 	l := referring("a")
 	taken := served("taken", "192.0.2.3")
@@ -98,35 +98,34 @@ func TestTurningToAnotherObject(t *testing.T) {
 			t.Fatal(what, err)
 		}
 		if len(s.Addresses) != 1 || s.Addresses[0].Value != address || s.Reason != reason || !strings.Contains(s.Message, text) {
-			t.Errorf("%s: at %v, %q: %s", what, s.Addresses, s.Reason, s.Message)
+			t.Errorf("%s: unexpected state: addresses %v, reason %q: %s", what, s.Addresses, s.Reason, s.Message)
 		}
 	}
 	ensure("adopted", "192.0.2.1", "", "")
 	refer(l, "none")
-	ensure("another that isn't there", "192.0.2.1", clusterv1.ReasonProviderObjectNotFound, "there is no FooLoadBalancer shop/none")
+	ensure("missing replacement", "192.0.2.1", clusterv1.ReasonProviderObjectNotFound, "FooLoadBalancer shop/none not found")
 	refer(l, "taken")
-	ensure("another that is somebody else's", "192.0.2.1", clusterv1.ReasonProviderObjectOwned, "is LoadBalancer db's")
+	ensure("replacement has an owner", "192.0.2.1", clusterv1.ReasonProviderObjectOwned, "is already owned by LoadBalancer db")
 	l.Spec.InfrastructureRef.Kind = "Bar"
-	ensure("another of a kind that isn't installed", "192.0.2.1", clusterv1.ReasonProviderNotInstalled, "the hub serves no Bar")
+	ensure("replacement's CRD is missing", "192.0.2.1", clusterv1.ReasonProviderNotInstalled, "the CRD for Bar")
 	refer(l, "b")
 	for _, state := range []lifecycle.State{lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating} {
 		l.Status.Targets = []clusterv1.TargetStatus{{Name: "m-1", State: string(lifecycle.Active)}, {Name: "m-2", State: string(state)}}
-		ensure("another while a target drains", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is "+string(state)+" in FooLoadBalancer shop/a")
+		ensure("target is draining", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is "+string(state)+" in FooLoadBalancer shop/a")
 		if left, err := k.detach(t.Context(), l); err != nil || !strings.Contains(left, "target m-2 is") {
-			t.Errorf("it is let go: %q, %v", left, err)
+			t.Errorf("detach() = %q, %v, want it to wait for target m-2", left, err)
 		}
 		if a, b := k.owner(t, "a"), k.owner(t, "b"); a != "web" || b != "" {
-			t.Errorf("a is %q's, and b %q's", a, b)
+			t.Errorf("unexpected owners: a has %q, b has %q", a, b)
 		}
 	}
 	l.Status.Targets[1].State = string(lifecycle.Removed)
 	ensure("another", "192.0.2.2", "", "")
 	if a, b := k.owner(t, "a"), k.owner(t, "b"); a != "" || b != "web" {
-		t.Errorf("a is %q's, and b %q's", a, b)
+		t.Errorf("unexpected owners: a has %q, b has %q", a, b)
 	}
 }
 
-// Where all stands still, nothing is written to the LoadBalancer either.
 func TestStandingStill(t *testing.T) {
 	l := referring("a")
 	k := hub(t, "", l, served("a", "192.0.2.1"))
@@ -136,21 +135,21 @@ func TestStandingStill(t *testing.T) {
 	}
 	w.Problems = []lb.Problem{{Field: "spec.ports", Reason: clusterv1.ReasonInvalid, Effect: lb.Refused, Object: lb.ObjectRef{Kind: lb.KindLoadBalancer}}}
 	if s, err := k.ensure(t.Context(), w); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
-		t.Errorf("refused, it gets %+v, %v", s, err)
+		t.Errorf("rejected: got %+v, %v, want one address and no endpoint", s, err)
 	}
 	l.Annotations["cluster.x-k8s.io/paused"] = ""
 	if s, err := k.ensure(t.Context(), &backend.Request{LoadBalancer: l}); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
-		t.Errorf("paused, it gets %+v, %v", s, err)
+		t.Errorf("paused: got %+v, %v, want one address and no endpoint", s, err)
 	}
 }
 
-// What never had an object can be deleted, whatever it refers to.
+// An invalid reference must not block the deletion of a LoadBalancer that never had an object.
 func TestReleaseOfNothing(t *testing.T) {
 	for name, ref := range map[string]clusterv1.ObjectReference{
-		"of another group":          {Kind: "Secret", Name: "x"},
-		"of a kind that it may not": {APIGroup: foo.Group, Kind: "Secret", Name: "x"},
-		"of no kind":                {APIGroup: foo.Group, Name: "x"},
-		"of an unknown kind":        {APIGroup: foo.Group, Kind: "Bar", Name: "x"},
+		"wrong group":    {Kind: "Secret", Name: "x"},
+		"forbidden kind": {APIGroup: foo.Group, Kind: "Secret", Name: "x"},
+		"empty kind":     {APIGroup: foo.Group, Name: "x"},
+		"unknown kind":   {APIGroup: foo.Group, Kind: "Bar", Name: "x"},
 	} {
 		l := referring("x")
 		l.Spec.InfrastructureRef = &ref
@@ -159,17 +158,16 @@ func TestReleaseOfNothing(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, left, err)
 		}
 		if m, _, err := k.Members(t.Context(), l, nil); m != nil || ref.APIGroup == "" && len(k.kinds) > 0 || err != nil {
-			t.Errorf("%s: members %v, followed %v, %v", name, m, k.kinds, err)
+			t.Errorf("%s: got targets %v, watches %v, error %v, want none", name, m, k.kinds, err)
 		}
 	}
 	l := referring("x")
 	l.Annotations = map[string]string{v1alpha1.AnnotationImplementedBy: "Secret." + foo.Group + "/x"}
-	if left, err := hub(t, "Secret", l).release(t.Context(), l, nil); !strings.Contains(left, "the manager may not") || err != nil {
-		t.Errorf("one that had an object which can't be read is let go: %q, %v", left, err)
+	if left, err := hub(t, "Secret", l).release(t.Context(), l, nil); !strings.Contains(left, "the manager lacks RBAC permission") || err != nil {
+		t.Errorf("release() = %q, %v, want it to block on the unreadable object", left, err)
 	}
 }
 
-// Kinds that somebody invents are forgotten.
 func TestInventedKinds(t *testing.T) {
 	now := time.Unix(1000, 0)
 	k := hub(t, "")
@@ -181,6 +179,6 @@ func TestInventedKinds(t *testing.T) {
 		now = now.Add(later)
 	}
 	if len(k.kinds) > 1 {
-		t.Errorf("%d are remembered", len(k.kinds))
+		t.Errorf("got %d tracked kinds, want at most 1", len(k.kinds))
 	}
 }

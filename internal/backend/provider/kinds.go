@@ -17,30 +17,34 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// later is when to look again at what nobody tells: a kind that isn't installed, a template, a refusal of the API server, a pause.
+// retryInterval is how often the backend rechecks problems that no watch covers: a missing CRD or
+// template, a rejected request, or a paused Cluster.
 const later = 15 * time.Second
 
-// Options of Kinds.
+// Options configures a Backend.
 type Options struct {
 	Logger *slog.Logger
-	// Client writes. Cache reads the kinds that are followed; Reader reads all, live.
+	// Client is used for writes. Cache reads watched kinds, and Reader reads from the API server.
 	Client        client.Client
 	Cache, Reader client.Reader
-	// Kinds that the hub serves.
-	Kinds meta.RESTMapper
-	// Follow has a kind be in the cache. It is called until it succeeds, and returns once the cache is filled.
+	Kinds         meta.RESTMapper
+	// StartInformer adds a kind to the cache and waits for it to sync. It is retried until it
+	// succeeds.
 	Follow func(ctx context.Context, kind schema.GroupVersionKind) error
 	Now    func() time.Time
 }
 
-// Kinds has LoadBalancers served by provider kinds. It is safe for concurrent use, but for two calls about one LoadBalancer.
+// Backend implements LoadBalancers with provider objects. It is safe for concurrent use with
+// different LoadBalancers.
 type Kinds struct {
 	Options
 	mu    sync.Mutex
 	kinds map[schema.GroupKind]*followed
-	// unseen is since when an object's generation hasn't been seen by its provider, by the object's kind, namespace and name.
+	// unobserved tracks the objects whose provider has not observed their current generation, keyed
+	// by kind, namespace and name.
 	unseen map[string]unseen
-	// watches add a watch for a newly followed kind to each controller. They are set before the manager starts.
+	// watches add a watch for a new provider kind to each controller. They are set before the manager
+	// starts.
 	watches []func(client.Object) error
 }
 
@@ -50,25 +54,26 @@ type unseen struct {
 	since      time.Time
 }
 
-// New follows nothing yet.
+// New returns a Backend that does not watch any provider kind yet.
 func New(o Options) *Kinds {
 	return &Kinds{Options: o, kinds: map[schema.GroupKind]*followed{}, unseen: map[string]unseen{}}
 }
 
-// followed is a kind, or what keeps it from being followed.
+// kindWatch is the state of the watch for one provider kind.
 type followed struct {
-	busy sync.Mutex // by whom it is looked for
+	busy sync.Mutex // Held while the watch is being started.
 	kind schema.GroupVersionKind
-	// trouble stands until a time, so that many LoadBalancers don't all ask.
+	// blocker caches the last failure until retryAt, so that not every LoadBalancer repeats the
+	// request.
 	trouble *trouble
 	until   time.Time
 }
 
-// trouble is what is waited for, or what somebody has to see to.
+// blocker describes why a reconcile cannot proceed and when to retry.
 type trouble struct {
 	reason, message string
 	again           time.Duration
-	// first: it is the first list of a kind that is waited for, for a moment.
+	// syncing is true if the reconcile only waits for the kind's initial cache sync.
 	first bool
 }
 
@@ -76,7 +81,7 @@ func problem(reason, format string, args ...any) *trouble {
 	return &trouble{reason: reason, message: fmt.Sprintf(format, args...), again: later}
 }
 
-// follow returns the version in which a kind is watched, from now on if need be.
+// ensureWatch starts watching a kind if necessary, and returns the watched version.
 func (k *Kinds) follow(ctx context.Context, of schema.GroupKind) (schema.GroupVersionKind, *trouble, error) {
 	k.mu.Lock()
 	f := k.kinds[of]
@@ -87,7 +92,7 @@ func (k *Kinds) follow(ctx context.Context, of schema.GroupKind) (schema.GroupVe
 	}
 	k.mu.Unlock()
 	if !f.busy.TryLock() {
-		return schema.GroupVersionKind{}, &trouble{clusterv1.ReasonWaitingForProvider, fmt.Sprintf("%s is being read for the first time", of), time.Second, true}, nil
+		return schema.GroupVersionKind{}, &trouble{clusterv1.ReasonWaitingForProvider, fmt.Sprintf("waiting for the %s cache to sync", of), time.Second, true}, nil
 	}
 	defer f.busy.Unlock()
 	if !f.kind.Empty() {
@@ -98,10 +103,10 @@ func (k *Kinds) follow(ctx context.Context, of schema.GroupKind) (schema.GroupVe
 	}
 	kind, t, err := k.served(of)
 	if err == nil && t == nil {
-		if err = k.watchKind(ctx, kind); apierrors.IsNotFound(err) || meta.IsNoMatchError(err) { // it was taken away
+		if err = k.watchKind(ctx, kind); apierrors.IsNotFound(err) || meta.IsNoMatchError(err) { // The CRD was deleted.
 			t, err = notInstalled(of), nil
 		} else {
-			t, err = refusedBy(err, "following", of.String())
+			t, err = refusedBy(err, "watching", of.String())
 		}
 	}
 	if err != nil {
@@ -109,12 +114,13 @@ func (k *Kinds) follow(ctx context.Context, of schema.GroupKind) (schema.GroupVe
 	}
 	if f.trouble, f.until = t, k.Now().Add(later); t == nil {
 		f.kind = kind
-		k.Logger.Info("provider kind followed", "kind", of.String(), "version", kind.Version)
+		k.Logger.Info("started watching provider kind", "kind", of.String(), "version", kind.Version)
 	}
 	return f.kind, t, nil
 }
 
-// sweep forgets kinds that couldn't be followed, and that nobody has asked for since: whoever writes LoadBalancers can invent some.
+// pruneFailedWatches removes expired failures. Users can reference arbitrary kinds, so the map
+// would otherwise grow without bound. The caller must hold k.mu.
 func (k *Kinds) sweep() {
 	maps.DeleteFunc(k.kinds, func(_ schema.GroupKind, f *followed) bool {
 		if !f.busy.TryLock() {
@@ -125,31 +131,32 @@ func (k *Kinds) sweep() {
 	})
 }
 
-// served is a kind in the version that the hub prefers.
+// preferredVersion returns the API server's preferred version of a kind.
 func (k *Kinds) served(of schema.GroupKind) (schema.GroupVersionKind, *trouble, error) {
 	m, err := k.Kinds.RESTMapping(of)
 	switch {
 	case meta.IsNoMatchError(err):
 		return schema.GroupVersionKind{}, notInstalled(of), nil
 	case err != nil:
-		return schema.GroupVersionKind{}, nil, fmt.Errorf("looking for kind %s: %w", of, err)
+		return schema.GroupVersionKind{}, nil, fmt.Errorf("discovering kind %s: %w", of, err)
 	}
 	return m.GroupVersionKind, nil, nil
 }
 
 func notInstalled(of schema.GroupKind) *trouble {
-	return problem(clusterv1.ReasonProviderNotInstalled, "the hub serves no %s: install its provider, or mend the kind", of)
+	return problem(clusterv1.ReasonProviderNotInstalled, "the CRD for %s is not installed in the hub; install its provider or fix the kind", of)
 }
 
-// refusedBy is a refusal of the API server, which says what to do; every other error is for another try.
+// classifyError converts a Forbidden, Invalid or BadRequest error to a blocker for the status. It
+// returns other errors so that they are retried.
 func refusedBy(err error, doing, what string) (*trouble, error) {
 	switch {
 	case err == nil:
 		return nil, nil
 	case apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
-		return problem(clusterv1.ReasonProviderForbidden, "%s %s: the manager may not: its provider has to bring a ClusterRole with the label fairlead.dev/aggregate-to-manager (%v)", doing, what, err), nil
+		return problem(clusterv1.ReasonProviderForbidden, "%s %s: the manager lacks RBAC permission; install the provider's ClusterRole with the label fairlead.dev/aggregate-to-manager (%v)", doing, what, err), nil
 	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err):
-		return problem(clusterv1.ReasonProviderObjectInvalid, "%s %s was refused, mend the template or the object: %v", doing, what, err), nil
+		return problem(clusterv1.ReasonProviderObjectInvalid, "%s %s: the API server rejected the request; fix the template or the object: %v", doing, what, err), nil
 	}
 	return nil, fmt.Errorf("%s %s: %w", doing, what, err)
 }

@@ -10,15 +10,15 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Members are what a LoadBalancer's object says of its members.
+// TargetReport is the target status that a provider object reports.
 type Members struct {
-	// Name of the object, for messages.
-	Name string
-	// Status, as the contract has it.
+	// Name identifies the provider object in messages.
+	Name   string
 	Status contract.Status
 }
 
-// Members reads them. nil: the LoadBalancer has no object, or it can't be read, as why says.
+// ReadTargets returns the target status from the provider object of l. If the object is missing or
+// unreadable, it returns nil and an explanation.
 func (k *Kinds) Members(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (out *Members, why string, err error) {
 	of, has := noted(l)
 	if !has {
@@ -39,17 +39,17 @@ func (k *Kinds) Members(ctx context.Context, l *clusterv1.LoadBalancer, class *v
 	}
 	name := of.text(l.Namespace)
 	if o == nil || OwnerOf(o) != l.Name {
-		return nil, name + " isn't there, or not this LoadBalancer's", nil
+		return nil, name + " does not exist or is not owned by this LoadBalancer", nil
 	}
 	out = &Members{Name: name}
 	status, _ := o.Object["status"].(map[string]any)
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(status, &out.Status); err != nil {
-		return nil, fmt.Sprintf("%s has a status that isn't the contract's: %v", name, err), nil
+		return nil, fmt.Sprintf("the status of %s does not match the provider contract: %v", name, err), nil
 	}
 	return out, "", nil
 }
 
-// Generation of a TargetGroup that the members were made from; 0: they weren't.
+// Generation returns the generation of g that the provider has observed, or 0 if there is none.
 func (m *Members) Generation(g *v1alpha1.TargetGroup) int64 {
 	if m.Status.Observed == nil {
 		return 0
@@ -62,7 +62,8 @@ func (m *Members) Generation(g *v1alpha1.TargetGroup) int64 {
 	return 0
 }
 
-// Of is what is said of the member of that name and address; false: nothing, or not of one alone.
+// Find returns the status of the target with the given name and address. It returns false unless
+// exactly one target matches.
 func (m *Members) Of(name, address string) (clusterv1.TargetStatus, bool) {
 	var found []clusterv1.TargetStatus
 	for _, t := range m.Status.Targets {

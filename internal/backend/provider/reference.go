@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// reference names an object of a LoadBalancer's namespace.
+// reference identifies a provider object in the LoadBalancer's namespace.
 type reference struct {
 	schema.GroupKind
 	Name string
@@ -21,11 +21,11 @@ type reference struct {
 
 func (r reference) String() string { return r.GroupKind.String() + "/" + r.Name }
 
-// text is how messages name it.
+// describe formats the reference for messages.
 func (r reference) text(namespace string) string { return r.Kind + " " + namespace + "/" + r.Name }
 
-// wanted is the object that a LoadBalancer is to have; template, if there is one, is what it is made from. false: none, or none
-// of a provider kind.
+// desiredReference returns the provider object that l should use, and the template to create it
+// from, if any. ok is false if neither l nor its class references a provider kind.
 func wanted(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (of reference, template *clusterv1.ObjectReference, ok bool) {
 	switch ref := l.Spec.InfrastructureRef; {
 	case ref != nil:
@@ -40,32 +40,32 @@ func wanted(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (of re
 	return of, template, true
 }
 
-// mayServe says whether the object may be one of a provider kind.
+// isValid reports whether r is complete and in the provider API group.
 func (r reference) mayServe() bool {
 	return r.Group == translate.ProviderGroup && r.Kind != "" && r.Name != ""
 }
 
-// noted is the object that a LoadBalancer has, as it is noted there; false: none.
+// recordedReference returns the provider object recorded in the annotation on l, if any.
 func noted(l *clusterv1.LoadBalancer) (reference, bool) {
 	kind, name, ok := strings.Cut(l.Annotations[v1alpha1.AnnotationImplementedBy], "/")
 	r := reference{schema.ParseGroupKind(kind), name}
-	// Whoever writes LoadBalancers writes the annotation too: it leads to no other kinds than a reference does.
+	// Users can edit the annotation, so restrict it to the same kinds as spec.infrastructureRef.
 	return r, ok && r.mayServe()
 }
 
-// Has says that a provider object implements a LoadBalancer, or did.
+// HasObject reports whether a provider object is recorded for l.
 func Has(l *clusterv1.LoadBalancer) bool {
 	_, has := noted(l)
 	return has
 }
 
-// ownedBy is the LoadBalancer's part in an object's metadata.
 func ownedBy(l *clusterv1.LoadBalancer) metav1.OwnerReference {
 	yes := true
 	return metav1.OwnerReference{APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: l.Name, UID: l.UID, Controller: &yes}
 }
 
-// owner names the LoadBalancer that an object is controlled by, be it an earlier one of that name. other is who else controls it.
+// owner returns the name and UID of the LoadBalancer that controls o. If the controller is of
+// another kind, other holds its kind and name instead.
 func owner(o client.Object) (loadBalancer string, uid types.UID, other string) {
 	c := metav1.GetControllerOf(o)
 	if c == nil {
@@ -78,7 +78,6 @@ func owner(o client.Object) (loadBalancer string, uid types.UID, other string) {
 	return "", "", c.Kind + " " + c.Name
 }
 
-// others are an object's owners but for the one that controls it.
 func others(o client.Object) (out []metav1.OwnerReference) {
 	for _, r := range o.GetOwnerReferences() {
 		if r.Controller == nil || !*r.Controller {
@@ -88,13 +87,13 @@ func others(o client.Object) (out []metav1.OwnerReference) {
 	return out
 }
 
-// OwnerOf names the LoadBalancer that an object is controlled by; "": none.
+// OwnerOf returns the name of the LoadBalancer that controls o, or "" if there is none.
 func OwnerOf(o client.Object) string {
 	name, _, _ := owner(o)
 	return name
 }
 
-// Refers says whether a LoadBalancer refers to an object, or has it noted.
+// RefersTo reports whether l references o in its spec or annotation.
 func Refers(l *clusterv1.LoadBalancer, o client.Object) bool {
 	of := reference{o.GetObjectKind().GroupVersionKind().GroupKind(), o.GetName()}
 	have, ok := noted(l)
@@ -105,7 +104,8 @@ func Refers(l *clusterv1.LoadBalancer, o client.Object) bool {
 	return ok && want == of
 }
 
-// endpointOf reads one of an object's endpoints, by its path. What isn't as the contract has it counts as absent.
+// endpointOf returns the endpoint in an object's "spec" or "status". It treats an invalid endpoint
+// as absent.
 func endpointOf(object map[string]any, in string) clusterv1.Endpoint {
 	part, _ := object[in].(map[string]any)
 	e, _ := part["endpoint"].(map[string]any)

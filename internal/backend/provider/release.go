@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// release deletes the object of a LoadBalancer that is being deleted, as the LoadBalancer's own: be it made for it, or adopted. It says what of
-// it is still there; "": nothing.
+// release deletes the provider object of a deleted LoadBalancer, even if the object was adopted. It
+// returns a progress message, or "" once the object is gone.
 func (k *Kinds) release(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (left string, err error) {
 	of, has := noted(l)
 	if !has {
@@ -24,13 +24,14 @@ func (k *Kinds) release(ctx context.Context, l *clusterv1.LoadBalancer, class *v
 	}
 	t, err := k.remove(ctx, l, of)
 	switch {
-	case err != nil || t == nil, !has && t.reason == clusterv1.ReasonProviderForbidden: // of a kind that it may not read it has made nothing
+	case err != nil || t == nil, !has && t.reason == clusterv1.ReasonProviderForbidden: // With no recorded object and no access, nothing was created.
 		return "", err
 	}
 	return t.message, nil
 }
 
-// detach ends what a LoadBalancer had of provider kinds, which something else serves now.
+// detach releases the provider object of a LoadBalancer that now uses another backend. It returns a
+// progress message, or "" when done.
 func (k *Kinds) detach(ctx context.Context, l *clusterv1.LoadBalancer) (left string, err error) {
 	of, has := noted(l)
 	if !has {
@@ -51,8 +52,8 @@ func (k *Kinds) detach(ctx context.Context, l *clusterv1.LoadBalancer) (left str
 	return "", k.note(ctx, l, "")
 }
 
-// leave ends what a LoadBalancer has of an object: one that was made for it is deleted; one that a person made is theirs again, and what
-// is outside goes on. nil: that is done.
+// disown deletes a provider object that was cloned from a template. An adopted object only loses
+// its owner reference and keeps working. The blocker is nil when done.
 func (k *Kinds) leave(ctx context.Context, l *clusterv1.LoadBalancer, of reference) (*trouble, error) {
 	o, t, err := k.live(ctx, l, of)
 	if err != nil || t != nil || o == nil {
@@ -66,14 +67,15 @@ func (k *Kinds) leave(ctx context.Context, l *clusterv1.LoadBalancer, of referen
 	return k.patch(ctx, o, next, "writing", of.text(l.Namespace))
 }
 
-// live reads a LoadBalancer's object; nil: there is none, or it is somebody else's.
+// getOwned reads a provider object from the API server. It returns nil if the object does not exist
+// or l does not own it.
 func (k *Kinds) live(ctx context.Context, l *clusterv1.LoadBalancer, of reference) (*unstructured.Unstructured, *trouble, error) {
 	kind, t, err := k.served(of.GroupKind)
 	switch {
 	case err != nil:
 		return nil, nil, err
 	case t != nil:
-		return nil, nil, nil // where there is no such kind, there is no object
+		return nil, nil, nil // Without the CRD, the object cannot exist.
 	}
 	o, err := k.read(ctx, k.Reader, kind, l.Namespace, of.Name)
 	if t, err := refusedBy(err, "reading", of.text(l.Namespace)); err != nil || t != nil {
@@ -86,13 +88,13 @@ func (k *Kinds) live(ctx context.Context, l *clusterv1.LoadBalancer, of referenc
 	return o, nil, nil
 }
 
-// remove deletes a LoadBalancer's object. nil: it is gone.
+// remove deletes the provider object of l. It returns a blocker until the object is gone.
 func (k *Kinds) remove(ctx context.Context, l *clusterv1.LoadBalancer, of reference) (*trouble, error) {
 	o, t, err := k.live(ctx, l, of)
 	if err != nil || t != nil || o == nil {
 		return t, err
 	}
-	if _, _, err := k.follow(ctx, of.GroupKind); err != nil { // so that the last of it wakes the LoadBalancer
+	if _, _, err := k.follow(ctx, of.GroupKind); err != nil { // The watch enqueues l when the object is gone.
 		return nil, err
 	}
 	if o.GetDeletionTimestamp() == nil {
@@ -101,16 +103,17 @@ func (k *Kinds) remove(ctx context.Context, l *clusterv1.LoadBalancer, of refere
 		if t, err := refusedBy(err, "deleting", of.text(l.Namespace)); err != nil || t != nil {
 			return t, err
 		}
-		k.Logger.Info("provider object deleted", "loadbalancer", l.Namespace+"/"+l.Name, "kind", of.Kind, "name", of.Name)
+		k.Logger.Info("deleted provider object", "loadbalancer", l.Namespace+"/"+l.Name, "kind", of.Kind, "name", of.Name)
 		return problem(clusterv1.ReasonWaitingForProvider, "%s is being deleted", of.text(l.Namespace)), nil
 	}
-	return problem(clusterv1.ReasonWaitingForProvider, "%s is being deleted, and held by %s: see to its conditions, and to its provider's program%s", of.text(l.Namespace), strings.Join(o.GetFinalizers(), ", "), word(o, "Degraded")), nil
+	return problem(clusterv1.ReasonWaitingForProvider, "deletion of %s is waiting for finalizers %s; check its conditions and the provider's controller%s", of.text(l.Namespace), strings.Join(o.GetFinalizers(), ", "), word(o, "Degraded")), nil
 }
 
-// word is what an object says of itself, for a message.
+// conditionSuffix formats a condition of o for the end of a message. It returns "" unless the
+// condition is true and has a message.
 func word(o *unstructured.Unstructured, kind string) string {
 	if c, ok := conditions(o)[kind]; ok && c.Status == metav1.ConditionTrue && c.Message != "" {
-		return fmt.Sprintf(" (it says %s: %s)", c.Reason, strings.TrimSuffix(c.Message, "."))
+		return fmt.Sprintf(" (it reports %s: %s)", c.Reason, strings.TrimSuffix(c.Message, "."))
 	}
 	return ""
 }

@@ -14,27 +14,29 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// patience is how long a provider may take to look at what was changed, before that is said.
+// observeTimeout is how long a provider may take to observe a new generation before the
+// LoadBalancer reports the delay.
 const patience = 30 * time.Second
 
-// State is what an object says.
+// State is the observed state of a provider object.
 type State struct {
 	backend.ResourceState
-	// Endpoint that the object has; empty: none yet.
+	// Endpoint is the object's spec.endpoint, or empty if it is not set.
 	Endpoint clusterv1.Endpoint
-	// Conditions of the contract, as the object has them, for the LoadBalancer to show.
+	// Conditions are the provider contract conditions to copy to the LoadBalancer.
 	Conditions []metav1.Condition
-	// Unread: nothing is known of the object yet, so that what was said of it stays.
+	// Syncing is true until the kind's cache has synced. The LoadBalancer keeps its status meanwhile.
 	Unread bool
 }
 
-// unread is what is known where a kind can't be read. What is outside goes on: a LoadBalancer that had its object keeps the addresses.
+// unreadableState returns the state to report when the provider kind cannot be read. A LoadBalancer
+// that already had an object keeps its addresses, because the external load balancer still runs.
 func unread(t *trouble, l *clusterv1.LoadBalancer, had bool) State {
 	out := stopped(t)
 	if t == nil || !had {
 		return out
 	}
-	out.Unread, out.From = t.first, " as its provider object had them"
+	out.Unread, out.From = t.first, " (last reported by the provider object)"
 	out.Addresses, out.Conditions = l.Status.Addresses, l.Status.Conditions
 	return out
 }
@@ -46,12 +48,12 @@ func stopped(t *trouble) State {
 	return State{ResourceState: backend.ResourceState{Reason: t.reason, Message: t.message, RequeueAfter: t.again}}
 }
 
-// mirrored are the conditions that a LoadBalancer shows.
+// mirroredConditions returns the condition types that are copied to the LoadBalancer.
 func mirrored() []string {
 	return []string{contract.ConditionExists, contract.ConditionMatchesConfig, contract.ConditionDNSResolvable}
 }
 
-// conditions of an object, by their type. What isn't as the API has it is left out.
+// conditions returns the conditions of o by type, skipping malformed ones.
 func conditions(o *unstructured.Unstructured) map[string]metav1.Condition {
 	list, _, err := unstructured.NestedSlice(o.Object, "status", "conditions")
 	if err != nil {
@@ -74,7 +76,7 @@ func conditions(o *unstructured.Unstructured) map[string]metav1.Condition {
 
 var reason = regexp.MustCompile(`^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$`)
 
-// typed is a condition's reason, or one of ours where a kind without the API's conditions has none that a status may have.
+// validReason returns the reason of c, or a default if it would fail metav1.Condition validation.
 func typed(c metav1.Condition) string {
 	switch {
 	case len(c.Reason) <= 256 && reason.MatchString(c.Reason):
@@ -85,17 +87,17 @@ func typed(c metav1.Condition) string {
 	return clusterv1.ReasonProviderNotReady
 }
 
-// exists says that something is there outside, or may be.
+// exists reports whether the external load balancer may already exist.
 func exists(o *unstructured.Unstructured) bool {
 	id, _, err := unstructured.NestedString(o.Object, "spec", "id")
 	return err == nil && id != "" || conditions(o)[contract.ConditionExists].Status == metav1.ConditionTrue
 }
 
-// state is what a LoadBalancer is told of its object.
+// state converts the status of a provider object to a State.
 func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 	name, all := of.text(o.GetNamespace()), conditions(o)
 	out := State{Endpoint: endpointOf(o.Object, "spec")}
-	out.From = " of " + name
+	out.From = " from " + name
 	for _, kind := range mirrored() {
 		if c, ok := all[kind]; ok {
 			c.Reason = typed(c)
@@ -116,26 +118,27 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 	out.RequeueAfter = again
 	switch {
 	case !said:
-		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, fmt.Sprintf("%s has had no word of its provider since %s: wait, or see that its program runs", name, o.GetCreationTimestamp().UTC().Format(time.RFC3339))
+		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, fmt.Sprintf("%s has had no Ready condition since its creation at %s; check that the provider's controller is running", name, o.GetCreationTimestamp().UTC().Format(time.RFC3339))
 	case ready.Status != metav1.ConditionTrue && late != "":
 		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, name+" "+late
 	case ready.Status != metav1.ConditionTrue:
-		out.Reason, out.Message = reasonOf(ready.Reason), fmt.Sprintf("%s says %s: %s", name, ready.Reason, strings.TrimSuffix(ready.Message, "."))
+		out.Reason, out.Message = reasonOf(ready.Reason), fmt.Sprintf("%s reports %s: %s", name, ready.Reason, strings.TrimSuffix(ready.Message, "."))
 	case len(out.Addresses) == 0:
-		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, name+" is ready, and has no endpoint yet"
+		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, name+" is ready but has no endpoint yet"
 	case all[contract.ConditionMatchesConfig].Reason == contract.ReasonEndpointDiffers:
-		out.Reason, out.Message = clusterv1.ReasonEndpointDiffers, fmt.Sprintf("%s says: %s", name, strings.TrimSuffix(all[contract.ConditionMatchesConfig].Message, "."))
+		out.Reason, out.Message = clusterv1.ReasonEndpointDiffers, fmt.Sprintf("%s reports: %s", name, strings.TrimSuffix(all[contract.ConditionMatchesConfig].Message, "."))
 	}
 	switch degraded := all[contract.ConditionDegraded]; {
 	case late != "":
 		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonWaitingForProvider, Message: name + " " + late}
 	case degraded.Status == metav1.ConditionTrue:
-		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s says %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
+		out.Degraded = &diag.Problem{Reason: clusterv1.ReasonProviderDegraded, Message: fmt.Sprintf("%s reports %s: %s", name, degraded.Reason, strings.TrimSuffix(degraded.Message, "."))}
 	}
 	return out
 }
 
-// reasonOf tells what is waited for from what somebody has to see to, by the provider's own reason.
+// reasonOf maps a provider's reason to WaitingForProvider if it is transient, and to
+// ProviderNotReady otherwise.
 func reasonOf(theirs string) string {
 	switch theirs {
 	case contract.ReasonPending, contract.ReasonEndpointNotPushed, contract.ReasonDeleting, contract.ReasonPaused, contract.ReasonNoLoadBalancer:
@@ -144,12 +147,13 @@ func reasonOf(theirs string) string {
 	return clusterv1.ReasonProviderNotReady
 }
 
-// late says since when a provider hasn't looked at what its object says now; "": it has, or has had no time yet. again is when to see.
+// checkObserved returns a message if the provider has not observed the current generation of o
+// within observeTimeout. Before the timeout, it returns the remaining time.
 func (k *Kinds) late(of reference, o *unstructured.Unstructured, ready metav1.Condition) (text string, again time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	key := of.text(o.GetNamespace())
-	if ready.ObservedGeneration == 0 || ready.ObservedGeneration >= o.GetGeneration() { // 0: it doesn't say what it has seen
+	if ready.ObservedGeneration == 0 || ready.ObservedGeneration >= o.GetGeneration() { // Some providers never set observedGeneration.
 		delete(k.unseen, key)
 		return "", 0
 	}
@@ -161,10 +165,10 @@ func (k *Kinds) late(of reference, o *unstructured.Unstructured, ready metav1.Co
 	if waited := k.Now().Sub(u.since); waited < patience {
 		return "", patience - waited
 	}
-	return fmt.Sprintf("hasn't been looked at by its provider since its generation %d, and has %d: see that its program runs", ready.ObservedGeneration, o.GetGeneration()), 0
+	return fmt.Sprintf("has observedGeneration %d but generation %d; check that the provider's controller is running", ready.ObservedGeneration, o.GetGeneration()), 0
 }
 
-// forget drops what is remembered of an object that a LoadBalancer has no longer.
+// forget stops tracking the generation of a provider object.
 func (k *Kinds) forget(namespace string, of reference) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -30,25 +30,24 @@ func at(host string) map[string]any { return map[string]any{"host": host, "port"
 
 var foo = reference{schema.GroupKind{Group: "infrastructure.cluster.x-k8s.io", Kind: "FooLoadBalancer"}, "web"}
 
-// What an object says comes to its LoadBalancer, whatever a provider leaves out.
 func TestState(t *testing.T) {
 	k := New(Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
 	for name, tt := range map[string]struct {
 		spec, status           map[string]any
 		address, reason, lacks string
 	}{
-		"nothing yet": {reason: clusterv1.ReasonWaitingForProvider},
+		"no status": {reason: clusterv1.ReasonWaitingForProvider},
 		"there": {status: map[string]any{"endpoint": at("192.0.2.1"), "conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)}},
 			address: "192.0.2.1"},
-		"by its spec": {spec: map[string]any{"endpoint": at("api.example.com")}, status: map[string]any{"conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)}},
+		"endpoint only in spec": {spec: map[string]any{"endpoint": at("api.example.com")}, status: map[string]any{"conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)}},
 			address: "api.example.com"},
-		"not yet there": {spec: map[string]any{"endpoint": at("api.example.com")}, status: map[string]any{"conditions": []any{said("Ready", "False", "Pending", 1)}}, reason: clusterv1.ReasonWaitingForProvider},
-		"refused":       {status: map[string]any{"conditions": []any{said("Ready", "False", "NotSupported", 1)}}, reason: clusterv1.ReasonProviderNotReady},
+		"not created yet": {spec: map[string]any{"endpoint": at("api.example.com")}, status: map[string]any{"conditions": []any{said("Ready", "False", "Pending", 1)}}, reason: clusterv1.ReasonWaitingForProvider},
+		"refused":         {status: map[string]any{"conditions": []any{said("Ready", "False", "NotSupported", 1)}}, reason: clusterv1.ReasonProviderNotReady},
 		"degraded": {status: map[string]any{"endpoint": at("::1"), "conditions": []any{said("LBExists", "True", "", 0), said("Ready", "True", "", 0), said("Degraded", "True", "NoActiveTargets", 0)}},
 			address: "::1", lacks: clusterv1.ReasonProviderDegraded},
-		"no endpoint":        {status: map[string]any{"conditions": []any{said("LBExists", "True", "x", 1), said("Ready", "True", "x", 1)}}, reason: clusterv1.ReasonWaitingForProvider},
-		"of another shape":   {spec: map[string]any{"endpoint": "x"}, status: map[string]any{"endpoint": []any{}, "conditions": "x"}, reason: clusterv1.ReasonWaitingForProvider},
-		"of another shape 2": {status: map[string]any{"endpoint": map[string]any{"host": int64(1), "port": "x"}, "conditions": []any{"x", map[string]any{"type": "Ready"}}}, reason: clusterv1.ReasonWaitingForProvider},
+		"no endpoint":             {status: map[string]any{"conditions": []any{said("LBExists", "True", "x", 1), said("Ready", "True", "x", 1)}}, reason: clusterv1.ReasonWaitingForProvider},
+		"malformed fields":        {spec: map[string]any{"endpoint": "x"}, status: map[string]any{"endpoint": []any{}, "conditions": "x"}, reason: clusterv1.ReasonWaitingForProvider},
+		"malformed nested fields": {status: map[string]any{"endpoint": map[string]any{"host": int64(1), "port": "x"}, "conditions": []any{"x", map[string]any{"type": "Ready"}}}, reason: clusterv1.ReasonWaitingForProvider},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := k.state(foo, object(1, tt.spec, tt.status))
@@ -64,65 +63,62 @@ func TestState(t *testing.T) {
 			}
 			for _, c := range s.Conditions {
 				if c.Reason == "" {
-					t.Errorf("%s has no reason, which no status may have", c.Type)
+					t.Errorf("condition %s has an empty reason", c.Type)
 				}
 			}
 		})
 	}
 }
 
-// A provider that doesn't look at what was changed is named after a while, and not before.
 func TestAProviderThatDoesNotLook(t *testing.T) {
 	now := time.Unix(1000, 0)
 	k := New(Options{Now: func() time.Time { return now }})
 	served := map[string]any{"endpoint": at("192.0.2.1"), "conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)}}
 	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Degraded != nil || s.RequeueAfter != patience {
-		t.Errorf("at once it says %+v", s)
+		t.Errorf("right after the change: got %+v, want no problem", s)
 	}
 	now = now.Add(patience - time.Second)
 	if s := k.state(foo, object(2, nil, served)); s.Degraded != nil || s.RequeueAfter != time.Second {
-		t.Errorf("a second before it says %+v", s)
+		t.Errorf("before the timeout: got %+v, want no problem", s)
 	}
 	now = now.Add(time.Second)
-	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Degraded == nil || !strings.Contains(s.Degraded.Message, "since its generation 1, and has 2") {
-		t.Errorf("then it says %+v", s)
+	if s := k.state(foo, object(2, nil, served)); s.Reason != "" || s.Degraded == nil || !strings.Contains(s.Degraded.Message, "has observedGeneration 1 but generation 2") {
+		t.Errorf("after the timeout: got %+v, want Degraded", s)
 	}
 	if s := k.state(foo, object(3, nil, served)); s.Degraded != nil {
-		t.Errorf("of another generation it says %+v", s)
+		t.Errorf("new generation: got %+v, want no problem", s)
 	}
 	k.state(foo, object(1, nil, served))
 	if len(k.unseen) > 0 {
-		t.Errorf("it remembers %v", k.unseen)
+		t.Errorf("got tracked objects %v, want none", k.unseen)
 	}
 }
 
-// A manager that has just begun takes nothing back of what it hasn't read yet.
 func TestWhatIsNotReadYetStays(t *testing.T) {
 	k := New(Options{Now: time.Now})
 	f := &followed{}
-	f.busy.Lock() // another LoadBalancer has the kind be read
+	f.busy.Lock() // Simulate another reconcile that is starting the watch.
 	k.kinds[foo.GroupKind] = f
 	l := &clusterv1.LoadBalancer{}
 	l.Spec.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: foo.Group, Kind: foo.Kind, Name: foo.Name}
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{backend.AddressOf("192.0.2.1")}
 	s, err := k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 	if err != nil || s.Unread || len(s.Addresses) > 0 || s.Reason != clusterv1.ReasonWaitingForProvider {
-		t.Errorf("it never had the object, and gets %+v, %v", s, err)
+		t.Errorf("no recorded object: got %+v, %v, want WaitingForProvider", s, err)
 	}
 	l.Annotations = map[string]string{v1alpha1.AnnotationImplementedBy: foo.String()}
 	s, err = k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 	if err != nil || !s.Unread || len(s.Addresses) != 1 || s.RequeueAfter == 0 {
-		t.Errorf("it had the object, and gets %+v, %v", s, err)
+		t.Errorf("recorded object: got %+v, %v, want the status to be kept", s, err)
 	}
 	f.busy.Unlock()
 	f.trouble, f.until = notInstalled(foo.GroupKind), time.Now().Add(time.Hour)
 	s, err = k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 	if err != nil || s.Unread || len(s.Addresses) != 1 || s.Reason != clusterv1.ReasonProviderNotInstalled {
-		t.Errorf("the kind was taken away, and it gets %+v, %v", s, err)
+		t.Errorf("CRD deleted: got %+v, %v, want ProviderNotInstalled and one address", s, err)
 	}
 }
 
-// What people write in the annotation leads to no other kinds than a reference may.
 func TestNoted(t *testing.T) {
 	for text, want := range map[string]bool{
 		"FooLoadBalancer.infrastructure.cluster.x-k8s.io/web": true, "Secret/web": false, "FooLoadBalancer.infrastructure.cluster.x-k8s.io/": false,

@@ -13,17 +13,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// object that says this.
+// fakeProvider reports a fixed status. A nil status simulates a missing object.
 type saying struct{ status *contract.Status }
 
 func (s saying) Members(context.Context, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) (*Members, string, error) {
 	if s.status == nil {
-		return nil, "it isn't there", nil
+		return nil, "not found", nil
 	}
 	return &Members{Name: "FooLoadBalancer shop/web", Status: *s.status}, "", nil
 }
 
-// A provider's word counts where it is of the TargetGroup as the target stands in it, of that target, and plain.
 func TestWhatAProviderSees(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Name: "web-members-0", UID: "g", Generation: 7},
@@ -42,21 +41,21 @@ func TestWhatAProviderSees(t *testing.T) {
 		at     int
 		want   lifecycle.Sight
 	}{
-		"no object":           {nil, 1, lifecycle.Sight{}},
-		"an older provider":   {&contract.Status{Targets: []clusterv1.TargetStatus{target("b", "10.0.0.2", contract.StateRemoved)}}, 1, lifecycle.Sight{}},
-		"removed":             {status(7, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{Gone: true}},
-		"removed, as it was":  {status(5, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{Gone: true}},
-		"removed before":      {status(4, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{}},
-		"of another group":    {other, 1, lifecycle.Sight{}},
-		"disabled":            {status(7, target("b", "10.0.0.2", contract.StateDisabled)), 1, lifecycle.Sight{Gone: true}},
-		"removing":            {status(7, target("b", "10.0.0.2", contract.StateRemoving)), 1, lifecycle.Sight{}},
-		"of another address":  {status(7, target("b", "10.0.0.9", contract.StateRemoved)), 1, lifecycle.Sight{}},
-		"of two of that name": {status(7, target("b", "10.0.0.2", contract.StateRemoved), target("b", "10.0.0.2", contract.StateActive)), 1, lifecycle.Sight{}},
-		"nothing of it":       {status(7), 1, lifecycle.Sight{}},
-		"active":              {status(7, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.Sight{Live: 1, Healthy: 1}},
-		"unhealthy":           {status(7, target("a", "10.0.0.1", contract.StateUnhealthy)), 0, lifecycle.Sight{Live: 1, Unhealthy: 1}},
-		"adding":              {status(7, target("a", "10.0.0.1", contract.StateAdding)), 0, lifecycle.Sight{Live: 1}},
-		"active before":       {status(4, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.Sight{}},
+		"no object":                         {nil, 1, lifecycle.Sight{}},
+		"no observed generation":            {&contract.Status{Targets: []clusterv1.TargetStatus{target("b", "10.0.0.2", contract.StateRemoved)}}, 1, lifecycle.Sight{}},
+		"removed":                           {status(7, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{Gone: true}},
+		"removed at the drain's generation": {status(5, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{Gone: true}},
+		"stale removal":                     {status(4, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{}},
+		"different group UID":               {other, 1, lifecycle.Sight{}},
+		"disabled":                          {status(7, target("b", "10.0.0.2", contract.StateDisabled)), 1, lifecycle.Sight{Gone: true}},
+		"removing":                          {status(7, target("b", "10.0.0.2", contract.StateRemoving)), 1, lifecycle.Sight{}},
+		"different address":                 {status(7, target("b", "10.0.0.9", contract.StateRemoved)), 1, lifecycle.Sight{}},
+		"duplicate name":                    {status(7, target("b", "10.0.0.2", contract.StateRemoved), target("b", "10.0.0.2", contract.StateActive)), 1, lifecycle.Sight{}},
+		"not reported":                      {status(7), 1, lifecycle.Sight{}},
+		"active":                            {status(7, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.Sight{Live: 1, Healthy: 1}},
+		"unhealthy":                         {status(7, target("a", "10.0.0.1", contract.StateUnhealthy)), 0, lifecycle.Sight{Live: 1, Unhealthy: 1}},
+		"adding":                            {status(7, target("a", "10.0.0.1", contract.StateAdding)), 0, lifecycle.Sight{Live: 1}},
+		"stale active state":                {status(4, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.Sight{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			by := &provided{of: &clusterv1.LoadBalancer{}, members: saying{tt.status}.Members}
@@ -66,10 +65,10 @@ func TestWhatAProviderSees(t *testing.T) {
 			}
 			got := sees(tt.at)
 			if got.By == "" || !got.Gone && tt.at == 1 && got.Waits == "" {
-				t.Errorf("it doesn't say who speaks, or what is waited for: %+v", got)
+				t.Errorf("observation lacks a source or a wait message: %+v", got)
 			}
 			if got.By, got.Waits, got.Why = "", "", ""; got.Gone != tt.want.Gone || got.Live != tt.want.Live || got.Healthy != tt.want.Healthy || got.Unhealthy != tt.want.Unhealthy {
-				t.Errorf("it sees %+v, not %+v", got, tt.want)
+				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 		})
 	}

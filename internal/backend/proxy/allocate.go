@@ -16,7 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// grant asks the ledger. What is not accepted gets nothing new, and keeps what it has.
+// allocate allocates addresses for the LoadBalancer. A rejected LoadBalancer keeps its current
+// addresses but gets no new ones.
 func (b *Backend) grant(ctx context.Context, f *facts) error {
 	l, ref := f.LoadBalancer, f.Ref()
 	if f.Rejected() {
@@ -38,24 +39,25 @@ func (b *Backend) grant(ctx context.Context, f *facts) error {
 	f.grant = grant
 	for _, e := range grant.Held {
 		if a, ok := b.Keeper.Get(e.Name); ok && allocator.IsHeld(a.Object) {
-			b.Addresses.Add("", e.Name) // it was kept for this one, and need be no longer
+			b.Addresses.Add("", e.Name) // The LoadBalancer exists again, so clear the orphan annotations.
 		}
 	}
 	switch {
 	case grant.Fresh:
 		b.way.Urgent(ref)
 		b.Metrics.granted(b.Now().Sub(began))
-		b.Logger.Info("address granted", "loadbalancer", ref.String(), "addresses", grant.Addresses())
+		b.Logger.Info("allocated addresses", "loadbalancer", ref.String(), "addresses", grant.Addresses())
 	case len(grant.Held) == 0:
 		b.Metrics.failed(grant.Reason)
 	}
 	return b.note(ctx, l, grant)
 }
 
-// note writes what was granted to the spec of a LoadBalancer that no agent made, where that names nothing but what it
-// was granted: it travels with the LoadBalancer, so that another hub can grant the same.
+// pinAddresses writes the allocated addresses to spec.addresses, so that the LoadBalancer gets the
+// same ones after a move to another hub. It skips LoadBalancers that an agent manages or that
+// request other addresses.
 func (b *Backend) note(ctx context.Context, l *clusterv1.LoadBalancer, grant allocator.Grant) error {
-	granted := slices.DeleteFunc(grant.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // nobody can ask for those
+	granted := slices.DeleteFunc(grant.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // Proxy host addresses cannot be requested.
 	foreign := func(a string) bool { return !slices.Contains(granted, a) }
 	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(granted) <= len(l.Spec.Addresses) || slices.ContainsFunc(l.Spec.Addresses, foreign) {
 		return nil
@@ -63,13 +65,13 @@ func (b *Backend) note(ctx context.Context, l *clusterv1.LoadBalancer, grant all
 	old := l.DeepCopy()
 	l.Spec.Addresses = granted
 	if err := b.Client.Patch(ctx, l, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); err != nil {
-		return fmt.Errorf("noting the addresses of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		return fmt.Errorf("setting spec.addresses of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil
 }
 
-// needs is what the LoadBalancer asks of the ledger. As many LoadBalancers of its namespace as services have something else,
-// which the Tenant's quota counts too.
+// allocationRequest builds the allocator request for a LoadBalancer. It reduces the Tenant's quota
+// by the number of LoadBalancers that other backends implement.
 func (b *Backend) needs(req *backend.Request) ipam.Needs {
 	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
 	n := ipam.Needs{
@@ -98,8 +100,8 @@ func (b *Backend) needs(req *backend.Request) ipam.Needs {
 	return n
 }
 
-// families are those that the LoadBalancer asks for, as a Service does: one is SingleStack unless the policy says
-// otherwise, and two without a policy are required.
+// families returns the requested IP families and whether all are required. As for a Service, the
+// policy defaults to SingleStack for one family and to RequireDualStack for two.
 func families(l *clusterv1.LoadBalancer) (out []ipam.Family, required bool) {
 	for _, f := range l.Spec.IPFamilies {
 		out = append(out, ipam.Family(f))
@@ -119,7 +121,6 @@ func families(l *clusterv1.LoadBalancer) (out []ipam.Family, required bool) {
 	return out, policy == clusterv1.RequireDualStack
 }
 
-// less takes what is used from a bound.
 func less(bound, used int) int {
 	if bound == ipam.Unbounded {
 		return bound
@@ -134,7 +135,7 @@ func bound(n *int32) int {
 	return int(*n)
 }
 
-// parseAddresses reads wanted addresses; what is none is left out, the schema refuses it.
+// parseAddresses parses requested addresses. It skips invalid ones, which the CRD schema rejects.
 func parseAddresses(wanted []string) []netip.Addr {
 	var out []netip.Addr
 	for _, s := range wanted {

@@ -30,9 +30,10 @@ import (
 )
 
 const (
-	// moment is how long "waiting for proxies" is left unwritten.
+	// waitingStatusDelay delays the first WaitingForProxies status, because proxies usually finish
+	// sooner.
 	moment = time.Second
-	// anew is how long it is left as it was written, whoever gets through meanwhile.
+	// waitingStatusInterval is the minimum time between updates of the WaitingForProxies message.
 	anew = 10 * time.Second
 )
 
@@ -57,9 +58,10 @@ type Options struct {
 type Backend struct {
 	Options
 	hosts hosts
-	// pending LoadBalancers are not programmed yet. joining ones are, and wait for a new proxy host.
+	// pending tracks LoadBalancers that are not programmed yet. joining tracks programmed ones that
+	// wait for a new proxy host.
 	pending, joining *pending
-	// way postpones status writes during a burst of allocations.
+	// deferrer postpones status writes during a burst of allocations.
 	way *throttle.Deferrer[ipam.Ref]
 }
 
@@ -109,7 +111,7 @@ func (b *Backend) Prime(reqs []*backend.Request) {
 // Type implements backend.Backend.
 func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
 
-// Claim is not needed, because this is the default backend.
+// Claim always returns ClaimNone, because the default backend gets all unclaimed LoadBalancers.
 func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
 
 // Ensure allocates addresses and reports whether the proxies serve them.
@@ -145,7 +147,7 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	return s, nil
 }
 
-// judge asks the proxies.
+// evaluate records in f whether the proxies have applied the LoadBalancer.
 func (b *Backend) judge(f *facts) {
 	l, ref := f.LoadBalancer, f.Ref()
 	if f.Rejected() || len(f.grant.Held) == 0 {
@@ -189,7 +191,7 @@ func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wa
 func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	ref := req.Ref()
 	if wait := b.frozen(ref); wait.Reason != "" {
-		wait.Message = "it is being deleted, and can't be released yet. " + wait.Message
+		wait.Message = "deletion is blocked because the addresses cannot be released yet. " + wait.Message
 		return wait, nil
 	}
 	b.unasked(ref)
@@ -199,13 +201,14 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 			return backend.Wait{}, err
 		}
 		if len(moved) > 0 {
-			b.Logger.Info("moved to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
+			b.Logger.Info("handed addresses over to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
 		}
 	}
 	return backend.Wait{}, b.Keeper.Release(ctx, ref)
 }
 
-// frozen blocks a release while proxies are frozen. They resume only when the allocations match what they serve.
+// frozen blocks a release while proxies serve their last known configuration after a hub restore.
+// They resynchronize only when the allocations match the addresses that they serve.
 func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 	for _, e := range b.Keeper.HeldBy(ref) {
 		if frozen := b.Keeper.FrozenBy(e.Pool); e.Phase == ipam.Granted && len(frozen) > 0 {

@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// What a proxy was seen to serve for a LoadBalancer that the hub lacks is kept for it, also where nobody knows whether
-// the Address was written: the API server is asked. What it doesn't have is nobody's.
+// If the write that adopts an address for a missing LoadBalancer times out, Forget must check the
+// API server and keep the address only if the write took effect.
 func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
 	const name = "192.0.2.1"
 	before, missing := ipam.Ref{Namespace: "t", Name: "before"}, ipam.Ref{Namespace: "t", Name: "missing"}
@@ -34,16 +34,17 @@ func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
 	claim := func(ref ipam.Ref, port int32) ipam.Claim {
 		return ipam.Claim{Proxy: "a", ProxyPool: "edge", What: what, Holder: ipam.Holder{Ref: ref, Ports: []ipam.Port{{Protocol: "TCP", Number: port}}}}
 	}
-	lost := apierrors.NewTimeoutError("no answer", 1)
+	lost := apierrors.NewTimeoutError("request timed out", 1)
 	for why, c := range map[string]struct {
-		// written: the write whose answer is lost took effect. beside: another LoadBalancer has the Address already.
+		// written is true if the timed-out write took effect. shared is true if another LoadBalancer
+		// already holds the Address.
 		written, beside bool
 		holders         []string
 	}{
-		"a new Address is written":                 {written: true, holders: []string{"missing"}},
-		"a new Address is not written":             {},
-		"it is written beside another's ports":     {written: true, beside: true, holders: []string{"before", "missing"}},
-		"it is not written beside another's ports": {beside: true, holders: []string{"before"}},
+		"a new Address is written":        {written: true, holders: []string{"missing"}},
+		"a new Address is not written":    {},
+		"a shared Address is written":     {written: true, beside: true, holders: []string{"before", "missing"}},
+		"a shared Address is not written": {beside: true, holders: []string{"before"}},
 	} {
 		t.Run(why, func(t *testing.T) {
 			scheme := runtime.NewScheme()
@@ -85,7 +86,7 @@ func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
 			}
 			loses = true
 			if _, err := keeper.Adopt(t.Context(), what, claims, nil); err == nil {
-				t.Fatal("adopted without an answer")
+				t.Fatal("Adopt succeeded, want a timeout")
 			}
 
 			queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
@@ -108,14 +109,14 @@ func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
 				has = append(has, h.Name)
 			}
 			if slices.Sort(has); !slices.Equal(has, c.holders) || err == nil && a.Spec.Phase != v1alpha1.AddressGranted {
-				t.Errorf("the Address is %s, of %v", a.Spec.Phase, has)
+				t.Errorf("unexpected Address phase %s or holders %v", a.Spec.Phase, has)
 			}
 			stands := slices.Contains(c.holders, "missing")
 			if held := len(keeper.HeldBy(missing)) > 0; held != stands {
-				t.Errorf("held in the ledger: %v", held)
+				t.Errorf("allocated = %v, want %v", held, stands)
 			}
 			if queue.Len() > 0 != stands {
-				t.Errorf("the Address is looked at: %v", queue.Len() > 0)
+				t.Errorf("Address enqueued = %v, want %v", queue.Len() > 0, stands)
 			}
 		})
 	}

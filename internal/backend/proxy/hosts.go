@@ -14,7 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// hosts remembers, by proxy, what the addresses of hosts that are shown depend on.
+// hosts caches, by proxy name, the state that determines which host addresses are published in
+// LoadBalancer statuses.
 type hosts struct {
 	mu   sync.Mutex
 	said map[string]host
@@ -24,7 +25,8 @@ type host struct {
 	pool      string
 	addresses []netip.Addr
 	out, live bool
-	// serves: it was live and had said all that it serves, and has not been silent or restarted since.
+	// serving is true if the proxy has reported its full state, and has neither restarted nor become
+	// unreachable since.
 	serves bool
 }
 
@@ -32,8 +34,8 @@ func (h host) equal(o host) bool {
 	return h.pool == o.pool && h.out == o.out && h.live == o.live && h.serves == o.serves && slices.Equal(h.addresses, o.addresses)
 }
 
-// lookAtHosts gives the ledger the own addresses of all proxies' hosts, and wakes the LoadBalancers that are served there
-// where a proxy came, went or fell silent, or has begun to serve.
+// syncHosts passes the proxies' host addresses to the allocator. If a proxy joined, left, became
+// unreachable or started serving, it enqueues the LoadBalancers that use host ports in its pool.
 func (b *Backend) lookAtHosts() {
 	b.hosts.mu.Lock()
 	defer b.hosts.mu.Unlock()
@@ -73,9 +75,10 @@ func (b *Backend) lookAtHosts() {
 	}
 }
 
-// hostAddresses are those of the proxies' hosts on which a LoadBalancer, whose present content is need, is served: shown as soon as
-// the proxy there serves it no worse than others do, and as long as the Proxy stays as it is. So one that joins, or falls silent, takes
-// nothing away. awaited: a live proxy whose host isn't shown has yet to say whether it serves it.
+// hostAddresses returns the proxy host addresses to publish in the status of l. A host is added
+// once its proxy has applied the versions in need and serves as many ports as the others. It stays
+// published even if the proxy becomes unreachable or a better one joins. awaited is true if a live
+// proxy on an unpublished host has not reported on l yet.
 func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector, proxies []*ack.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
 	words := map[ipam.Family]*words{}
 	for _, e := range held {
@@ -98,7 +101,7 @@ func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector
 			}
 		}
 	}
-	// In the families' order as granted; within one, by address, so that all see the same.
+	// Keep the order of the families, and sort within each for a deterministic status.
 	slices.SortStableFunc(out, func(a, b clusterv1.LoadBalancerAddress) int {
 		if a.Family != b.Family {
 			return 0
@@ -108,16 +111,16 @@ func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector
 	return out, awaited
 }
 
-// words are what the proxies say whose hosts have an address of a family.
+// hostCoverage records which host ports of a LoadBalancer each proxy serves in one IP family.
 type words struct {
-	// serves are the ports of hosts, of those that the LoadBalancer holds, which a proxy is known to serve; by its name.
+	// ports maps a proxy name to the ports that the proxy is known to serve.
 	serves map[string][]ipam.Port
-	// enough is how many of them make a host a good one.
+	// minPorts is the number of ports that a host must serve to be published.
 	enough int
 }
 
-// hear asks the proxies what they serve. Clients may be sent to a host that serves a port, and refuses none that is served
-// elsewhere; where each host refuses one that another serves, none is better.
+// newHostCoverage determines which hosts may be published. A host must serve every port that any
+// other host serves. If no host does, one port is enough.
 func hear(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need ack.Vector, proxies []*ack.Proxy) *words {
 	var ports []ipam.Port
 	for _, e := range held {
@@ -136,7 +139,7 @@ func hear(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need
 		case known:
 			w.serves[p.Name] = served
 		case p.Live && showsOne(l, p.Addresses):
-			kept = true // it can't say now what it serves: as before, all
+			kept = true // Assume that a published host without a current report still serves all ports.
 		default:
 			continue
 		}
@@ -152,14 +155,14 @@ func hear(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need
 	return w
 }
 
-// refuses says that one of the problems is of the port.
+// rejectsPort reports whether any of the problems applies to port.
 func refuses(problems []ack.Problem, port ipam.Port) bool {
 	return slices.ContainsFunc(problems, func(x ack.Problem) bool {
 		return x.Port == 0 || x.Port == port.Number && x.Protocol == port.Protocol
 	})
 }
 
-// showsOne says that a LoadBalancer shows one of the addresses.
+// publishesAny reports whether the status of l lists any of the addresses.
 func showsOne(l *clusterv1.LoadBalancer, addresses []netip.Addr) bool {
 	return slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
 		return slices.ContainsFunc(addresses, func(own netip.Addr) bool { return own.String() == a.Value })
@@ -171,16 +174,16 @@ func (w *words) known(proxy string) bool {
 	return known
 }
 
-// good says that clients may be sent to a proxy's host.
+// isPublishable reports whether clients may be sent to the proxy's host.
 func (w *words) good(proxy string) bool { return len(w.serves[proxy]) >= w.enough }
 
-// keep judges what was Programmed once and stays so; false: no host has an address any more
-// on which it could be served, or of a family that it requires.
+// keepProgrammed updates f for a LoadBalancer that is already programmed. It returns false if no
+// proxy host is left in an IP family that the LoadBalancer needs.
 func (b *Backend) keep(l *clusterv1.LoadBalancer, f *facts) bool {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
 	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.grant.Version}
 	onHosts := slices.ContainsFunc(f.grant.Held, func(e ipam.Entry) bool { return e.OfHosts() })
-	if onHosts { // before the proxies are looked at, so that no change of theirs is missed
+	if onHosts { // Register before reading the proxies, so that no change is missed.
 		need = b.joining.ask(ref, question{l.UID, l.Generation, strings.Join(f.grant.Addresses(), ","), f.pool, need, b.Now()}).need
 	}
 	proxies := b.Fleet.Pool(f.pool)
@@ -199,8 +202,9 @@ func (b *Backend) keep(l *clusterv1.LoadBalancer, f *facts) bool {
 	return true
 }
 
-// setAside parts from what was judged what only proxies refuse whose hosts aren't shown, where nothing but ports of hosts is held: no
-// client is sent there. Of those that are shown it notes whether one serves a port: what is refused on some hosts is served on others.
+// splitUnpublishedProblems moves the problems of unpublished hosts out of f.programmed, because no
+// client connects to those hosts. It also records whether any published host serves a port. It only
+// applies to LoadBalancers that use host ports exclusively.
 func (f *facts) setAside(need ack.Vector, proxies []*ack.Proxy) {
 	shown := slices.DeleteFunc(slices.Clone(proxies), func(p *ack.Proxy) bool {
 		return !slices.ContainsFunc(f.hosts, func(h clusterv1.LoadBalancerAddress) bool {
@@ -221,14 +225,14 @@ func (f *facts) setAside(need ack.Vector, proxies []*ack.Proxy) {
 	})
 }
 
-// unasked drops what is asked of the proxies about a LoadBalancer.
+// stopWaiting stops tracking the proxies' progress for a LoadBalancer.
 func (b *Backend) unasked(ref ipam.Ref) {
 	b.pending.forget(ref)
 	b.joining.forget(ref)
 }
 
-// homeless is the family of which it holds ports of hosts, and no host has an address that it is served on, where it can't do
-// without: it requires both, or has no other to be served on. Empty: none.
+// missingRequiredFamily returns the IP family that no proxy host serves, if the LoadBalancer
+// requires dual-stack or has no other address. Otherwise it returns "".
 func (f *facts) homeless() ipam.Family {
 	missed, served := f.missed()
 	if _, required := families(f.LoadBalancer); served && !required {
@@ -237,8 +241,8 @@ func (f *facts) homeless() ipam.Family {
 	return missed
 }
 
-// missed is the first family of which it holds ports of hosts, and no host has an address that it is served on; empty: none.
-// served: it has an address of its own, or a host's.
+// missingFamily returns the first IP family that has allocated host ports but no published host, or
+// "". served reports whether the LoadBalancer has any usable address.
 func (f *facts) missed() (missed ipam.Family, served bool) {
 	for _, e := range f.grant.Held {
 		family := ipam.FamilyOf(e.Address)
@@ -251,9 +255,8 @@ func (f *facts) missed() (missed ipam.Family, served bool) {
 	return missed, served
 }
 
-// missedText says what becomes of a family that is missed.
 func (f *facts) missedText(family ipam.Family) string {
-	return fmt.Sprintf("no proxy of pool %s serves it on an %s address of its host: the hub's operator starts one there with such an --address", f.pool, family)
+	return fmt.Sprintf("no proxy in pool %s serves this load balancer on an %s host address; ask the hub's operator to start a proxy with an --address of that family", f.pool, family)
 }
 
 func statusAddress(a netip.Addr, pool string) clusterv1.LoadBalancerAddress {

@@ -22,16 +22,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// stage has a LoadBalancer with ports of the hosts of pool edge, and what the real Fleet was told of the proxies.
+// fixture is a Backend with a real proxy tracker and one LoadBalancer on host ports of pool edge.
 type stage struct {
 	*testing.T
 	*Backend
 	queue   workqueue.TypedRateLimitingInterface[reconcile.Request]
 	lb      *clusterv1.LoadBalancer
 	held    []ipam.Entry
-	version ack.Version // of the Address
+	version ack.Version // The resource version of the Address.
 	reports []any
-	reached string // of reports
+	reached string // The resource version of the ProxyReport list.
 }
 
 func newStage(t *testing.T, ports ...int32) *stage {
@@ -56,7 +56,7 @@ func newStage(t *testing.T, ports ...int32) *stage {
 	return s
 }
 
-// hold grants a port of all hosts.
+// allocatePort allocates a port on all proxy hosts.
 func (s *stage) hold(family netip.Addr, n int32) {
 	p := ipam.Port{Protocol: "TCP", Number: n}
 	s.held = append(s.held, ipam.Entry{
@@ -65,7 +65,8 @@ func (s *stage) hold(family netip.Addr, n int32) {
 	})
 }
 
-// says is a proxy's word: its host's address, up to which version it has applied everything, and what it refuses of the LoadBalancer.
+// setProxy registers a live proxy with its host address, applied resource version and rejected
+// ports.
 func (s *stage) says(name, address, through string, change func(*v1alpha1.Proxy), refused ...int32) {
 	s.Helper()
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", Addresses: []string{address}}}
@@ -76,7 +77,7 @@ func (s *stage) says(name, address, through string, change func(*v1alpha1.Proxy)
 		change(p)
 	}
 	s.Fleet.SetProxy(p)
-	for range 2 { // once listed, then renewed
+	for range 2 { // The second update counts as a renewal.
 		now := metav1.NewMicroTime(time.Now())
 		s.Fleet.SetLease(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{RenewTime: &now}})
 	}
@@ -91,7 +92,7 @@ func (s *stage) says(name, address, through string, change func(*v1alpha1.Proxy)
 	s.report(s.reached)
 }
 
-// report tells the Fleet of all reports up to a version.
+// report delivers the ProxyReports to the tracker as a list at the given resource version.
 func (s *stage) report(version string) {
 	s.Helper()
 	s.reached = version
@@ -100,7 +101,7 @@ func (s *stage) report(version string) {
 	}
 }
 
-// told tells the reconciler that the fleet changed, and says whether the LoadBalancer was woken.
+// notify signals a proxy change and reports whether the backend enqueued the LoadBalancer.
 func (s *stage) told() bool {
 	s.fleetChanged(proxytracker.Change{Pools: map[string]struct{}{"edge": {}}})
 	woken := s.queue.Len() > 0
@@ -111,7 +112,7 @@ func (s *stage) told() bool {
 	return woken
 }
 
-// shows judges, writes the status, and checks the addresses and Programmed's reason.
+// expectStatus updates the status and checks its addresses and the reason of Programmed.
 func (s *stage) shows(reason string, want ...string) {
 	s.Helper()
 	f := facts{Request: backend.Request{LoadBalancer: s.lb, Selection: backend.Selection{Groups: make([]v1alpha1.TargetGroup, 1)}}, grant: allocator.Grant{Held: s.held, Version: s.version}}
@@ -123,19 +124,18 @@ func (s *stage) shows(reason string, want ...string) {
 	}
 	c := meta.FindStatusCondition(s.lb.Status.Conditions, clusterv1.ConditionProgrammed)
 	if !slices.Equal(got, want) || c.Reason != reason || (c.Status == metav1.ConditionTrue) != (reason == clusterv1.ReasonProgrammed) {
-		s.Errorf("shown at %v, %s=%s/%s (%s); want %v, %s", got, c.Type, c.Status, c.Reason, c.Message, want, reason)
+		s.Errorf("got addresses %v, %s=%s/%s (%s); want %v, %s", got, c.Type, c.Status, c.Reason, c.Message, want, reason)
 	}
 }
 
-// degraded checks that condition as it was written last.
 func (s *stage) degraded(reason, message string) {
 	s.Helper()
 	if c := meta.FindStatusCondition(s.lb.Status.Conditions, clusterv1.ConditionDegraded); c.Reason != reason || c.Message != message {
-		s.Errorf("%+v; want %s %q", c, reason, message)
+		s.Errorf("got %+v, want %s %q", c, reason, message)
 	}
 }
 
-// A host whose proxy can't serve a port that another serves would take half of the clients for nothing.
+// Publishing a host that cannot serve a port would make some client connections fail.
 func TestAHostThatRefusesIsNotShown(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
 	s := newStage(t, 20001)
@@ -143,43 +143,43 @@ func TestAHostThatRefusesIsNotShown(t *testing.T) {
 	s.shows(yes, "192.0.2.20")
 	s.says("b", "192.0.2.21", "9", nil, 20001)
 	s.shows(yes, "192.0.2.20")
-	s.degraded(clusterv1.ReasonPortInUse, "Refused by proxies whose hosts are not shown: TCP/20001 PortInUse (It is in use).")
-	s.lb.Generation++ // nor does it take anything away when the LoadBalancer is edited
+	s.degraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
+	s.lb.Generation++ // Editing the LoadBalancer does not change the result.
 	s.shows(yes, "192.0.2.20")
-	s.degraded(clusterv1.ReasonPortInUse, "Refused by proxies whose hosts are not shown: TCP/20001 PortInUse (It is in use).")
+	s.degraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
 	s.says("b", "192.0.2.21", "9", nil)
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
 	s.degraded(clusterv1.ReasonAsExpected, "")
-	s.says("a", "192.0.2.20", "9", nil, 20001) // shown is shown
+	s.says("a", "192.0.2.20", "9", nil, 20001) // A published host stays published.
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
-	const somewhere = "No port is served everywhere: TCP/20001 PortInUse (It is in use)."
+	const somewhere = "Every port is unavailable on at least one proxy: TCP/20001 PortInUse (It is in use)."
 	s.degraded(clusterv1.ReasonNotServed, somewhere)
-	s.lb.Generation++ // and served is served, where it is, when the LoadBalancer is edited
+	s.lb.Generation++ // One working host keeps an edited LoadBalancer Programmed.
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
 	s.degraded(clusterv1.ReasonNotServed, somewhere)
 	if p := s.lb.Status.Ports; len(p) != 1 || p[0].Error != clusterv1.ReasonPortInUse {
-		t.Errorf("ports %+v", p)
+		t.Errorf("got ports %+v, want one with PortInUse", p)
 	}
 	s.says("b", "192.0.2.21", "9", nil, 20001)
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
-	s.lb.Generation++ // no host serves it
+	s.lb.Generation++ // No host serves the new generation.
 	s.shows(clusterv1.ReasonNotServed, "192.0.2.20", "192.0.2.21")
 	s.says("b", "192.0.2.21", "9", nil)
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
 
 	s = newStage(t, 20001, 20002)
 	s.says("a", "192.0.2.20", "9", nil, 20002)
-	s.shows(yes, "192.0.2.20") // the only one: a port is better than none
+	s.shows(yes, "192.0.2.20") // The only host is published although one port fails.
 	s.says("b", "192.0.2.21", "9", nil, 20002)
-	s.shows(yes, "192.0.2.20", "192.0.2.21") // it is no worse
+	s.shows(yes, "192.0.2.20", "192.0.2.21") // Host b serves the same ports as a.
 	s.says("c", "192.0.2.22", "9", nil, 20001)
-	s.shows(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // none serves both
+	s.shows(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports.
 	s.says("d", "192.0.2.23", "9", nil)
 	s.says("e", "192.0.2.24", "9", nil, 20001)
 	s.says("f", "192.0.2.25", "9", nil, 0)
 	s.shows(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23")
 
-	// One that restarts and serves all is not forgotten meanwhile.
+	// While a host that served all ports restarts, a host with fewer ports is not published.
 	s = newStage(t, 20001, 20002)
 	s.says("a", "192.0.2.20", "9", nil)
 	s.shows(yes, "192.0.2.20")
@@ -193,16 +193,15 @@ func TestAHostThatRefusesIsNotShown(t *testing.T) {
 			Holders: []v1alpha1.Holder{{Namespace: "prod", Name: "web", Ports: []string{"TCP/20001"}}}},
 	})
 	if s.told() {
-		t.Error("the LoadBalancer is looked at without news")
+		t.Error("LoadBalancer was enqueued although nothing changed")
 	}
-	s.Fleet.DeleteLease("a") // one that is silent keeps no host hidden that works
+	s.Fleet.DeleteLease("a") // An unreachable host must not keep a working one unpublished.
 	if !s.told() {
-		t.Error("the LoadBalancer isn't looked at when a host falls silent before it served again")
+		t.Error("LoadBalancer was not enqueued when the restarting proxy became unreachable")
 	}
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
 }
 
-// What hosts of one family serve says nothing of those of the other.
 func TestHostsAreComparedWithinAFamily(t *testing.T) {
 	s := newStage(t, 20001, 20002)
 	s.hold(netip.IPv6Unspecified(), 20001)
@@ -212,39 +211,37 @@ func TestHostsAreComparedWithinAFamily(t *testing.T) {
 	s.shows(clusterv1.ReasonProgrammed, "192.0.2.20", "2001:db8::20")
 }
 
-// A host is shown when its proxy has applied the LoadBalancer and what the ledger gives it, not before.
 func TestAHostIsShownOnceItServes(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
 	s := newStage(t, 20001)
 	s.says("a", "192.0.2.20", "9", nil)
 	s.shows(yes, "192.0.2.20")
 	s.told()
-	s.says("b", "192.0.2.21", "4", nil) // through everything that there was before the LoadBalancer
+	s.says("b", "192.0.2.21", "4", nil) // Version 4 predates the LoadBalancer.
 	if !s.told() {
-		t.Error("the LoadBalancer isn't looked at when a host joins")
+		t.Error("LoadBalancer was not enqueued when a host joined")
 	}
 	s.shows(yes, "192.0.2.20")
 	s.says("b", "192.0.2.21", "5", nil)
 	if !s.told() {
-		t.Error("the LoadBalancer isn't looked at when the host serves it")
+		t.Error("LoadBalancer was not enqueued when the proxy applied it")
 	}
 	s.shows(yes, "192.0.2.20", "192.0.2.21")
 	if s.joining.count() != 0 {
-		t.Error("a host is awaited still")
+		t.Error("backend still waits for a host")
 	}
 }
 
-// However a live proxy's word falls short when its host joins, the host is looked at again when it no longer does.
 func TestAHostThatJoinsIsLookedAtUntilItIsShown(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
 	for name, short := range map[string]func(*stage){
-		"its reports are not here yet": func(s *stage) {
+		"reports not delivered": func(s *stage) {
 			s.says("b", "192.0.2.21", "9", func(p *v1alpha1.Proxy) { p.Status.Reports = "8" })
 		},
-		"it could not write its report": func(s *stage) {
+		"report write failed": func(s *stage) {
 			s.says("b", "192.0.2.21", "9", func(p *v1alpha1.Proxy) { p.Status.Held = []string{"prod"} })
 		},
-		"its report is truncated": func(s *stage) {
+		"report truncated": func(s *stage) {
 			s.says("b", "192.0.2.21", "9", nil, 443)
 			s.reports[0].(*v1alpha1.ProxyReport).Truncated = true
 			s.report("1")
@@ -255,27 +252,26 @@ func TestAHostThatJoinsIsLookedAtUntilItIsShown(t *testing.T) {
 			s.says("a", "192.0.2.20", "9", nil)
 			s.shows(yes, "192.0.2.20")
 			s.says("b", "192.0.2.21", "9", nil)
-			s.told() // it serves: the one edge that there is
+			s.told() // Consume the proxy's one transition to serving.
 			short(s)
 			s.told()
 			s.shows(yes, "192.0.2.20")
 			s.says("b", "192.0.2.21", "9", nil)
 			if !s.told() {
-				t.Error("the LoadBalancer isn't looked at again")
+				t.Error("LoadBalancer was not enqueued when the report was complete")
 			}
 			s.shows(yes, "192.0.2.20", "192.0.2.21")
 		})
 	}
 }
 
-// Where no host has an address of the family, nothing is served, whatever the proxies have applied.
 func TestPortsOfHostsWithoutAnAddressAreNotServed(t *testing.T) {
 	s := newStage(t, 20001)
 	s.shows(clusterv1.ReasonNoProxies)
 	s.says("a", "2001:db8::20", "9", nil)
 	s.shows(clusterv1.ReasonNotServed)
 	c := meta.FindStatusCondition(s.lb.Status.Conditions, clusterv1.ConditionReady)
-	const want = "No proxy of pool edge serves it on an IPv4 address of its host: the hub's operator starts one there with such an --address."
+	const want = "No proxy in pool edge serves this load balancer on an IPv4 host address; ask the hub's operator to start a proxy with an --address of that family."
 	if c.Status != metav1.ConditionFalse || c.Message != want {
 		t.Errorf("%+v", c)
 	}
@@ -285,9 +281,8 @@ func TestPortsOfHostsWithoutAnAddressAreNotServed(t *testing.T) {
 	s.shows(clusterv1.ReasonNotServed)
 }
 
-// What one family's hosts serve is served, whether or not those of a family that it can do without are there.
 func TestAFamilyWithoutHostsIsMissedAlone(t *testing.T) {
-	const yes, six = clusterv1.ReasonProgrammed, "No proxy of pool edge serves it on an IPv6 address of its host: the hub's operator starts one there with such an --address."
+	const yes, six = clusterv1.ReasonProgrammed, "No proxy in pool edge serves this load balancer on an IPv6 host address; ask the hub's operator to start a proxy with an --address of that family."
 	dual := func(policy clusterv1.IPFamilyPolicy) *stage {
 		s := newStage(t, 20001)
 		s.hold(netip.IPv6Unspecified(), 20001)
@@ -295,7 +290,7 @@ func TestAFamilyWithoutHostsIsMissedAlone(t *testing.T) {
 		s.says("a", "192.0.2.20", "9", nil)
 		return s
 	}
-	s := dual(clusterv1.PreferDualStack) // granted before hosts were known
+	s := dual(clusterv1.PreferDualStack) // Both families were allocated before any host was known.
 	s.shows(yes, "192.0.2.20")
 	s.degraded(clusterv1.ReasonFamilyNotInPool, six)
 	s.says("b", "2001:db8::20", "9", nil)
@@ -304,9 +299,9 @@ func TestAFamilyWithoutHostsIsMissedAlone(t *testing.T) {
 	s.Fleet.DeleteProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "b"}})
 	s.shows(yes, "192.0.2.20")
 	s.says("c", "192.0.2.21", "4", nil)
-	s.shows(yes, "192.0.2.20") // one that joins takes nothing away
+	s.shows(yes, "192.0.2.20") // A lagging new proxy does not reset Programmed.
 	s.says("c", "192.0.2.21", "9", nil)
-	s.shows(yes, "192.0.2.20", "192.0.2.21") // what goes on in IPv4 is shown
+	s.shows(yes, "192.0.2.20", "192.0.2.21") // New IPv4 hosts are still published.
 	s.degraded(clusterv1.ReasonFamilyNotInPool, six)
 
 	s = dual(clusterv1.RequireDualStack)

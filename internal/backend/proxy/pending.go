@@ -14,17 +14,17 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// question is what is asked of the proxies about one LoadBalancer.
+// expectation is the version of a LoadBalancer that the proxies must apply.
 type question struct {
 	uid        types.UID
 	generation int64
-	addresses  string // joined
-	pool       string // of proxies
+	addresses  string // Comma-separated.
+	pool       string // The proxy pool.
 	need       ack.Vector
 	since      time.Time
 }
 
-// pending are the LoadBalancers that wait for proxies.
+// pending tracks the LoadBalancers that wait for proxies. It is safe for concurrent use.
 type pending struct {
 	mu     sync.Mutex
 	byPool map[string]map[ipam.Ref]*asked
@@ -34,7 +34,7 @@ type pending struct {
 type asked struct {
 	question
 	answer ack.Programmed
-	// told is when the status came to say who is waited for.
+	// reportedAt is when the WaitingForProxies status was last written.
 	told time.Time
 }
 
@@ -42,8 +42,10 @@ func newPending() *pending {
 	return &pending{byPool: map[string]map[ipam.Ref]*asked{}, pools: map[ipam.Ref]string{}}
 }
 
-// ask notes a question. Where the same was asked before, its need and its time stay: what
-// was resolved first is what is waited for. But for the ledger: an Address may have got ports since, or gone and come back.
+// expect registers an expectation and returns the one in effect. An unchanged LoadBalancer keeps
+// its original start time and versions, so that frequent TargetGroup updates cannot prolong the
+// wait. Only the Address version advances, because the Address may have gained ports or been
+// recreated.
 func (p *pending) ask(r ipam.Ref, q question) question {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +65,7 @@ func (p *pending) ask(r ipam.Ref, q question) question {
 	return q
 }
 
-// answered notes the answer that was acted upon.
+// setResult records the result that the latest reconcile used.
 func (p *pending) answered(r ipam.Ref, a ack.Programmed) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +74,7 @@ func (p *pending) answered(r ipam.Ref, a ack.Programmed) {
 	}
 }
 
-// told notes that the status says who is waited for.
+// markReported records that the WaitingForProxies status was written.
 func (p *pending) told(r ipam.Ref, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,7 +83,8 @@ func (p *pending) told(r ipam.Ref, now time.Time) {
 	}
 }
 
-// rest is for how long the status is left as it is about who is waited for; told: it says so already.
+// statusDelay returns how long to postpone the next WaitingForProxies status, and whether one was
+// already written.
 func (p *pending) rest(r ipam.Ref, now time.Time) (rest time.Duration, told bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,7 +99,6 @@ func (p *pending) rest(r ipam.Ref, now time.Time) (rest time.Duration, told bool
 	return anew - now.Sub(a.told), true
 }
 
-// forget drops the question about a LoadBalancer.
 func (p *pending) forget(r ipam.Ref) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,7 +112,8 @@ func (p *pending) drop(r ipam.Ref) {
 	}
 }
 
-// differing judges all that wait for a pool, and names those whose answer is another than the one acted upon.
+// changed evaluates the LoadBalancers that wait for a proxy pool, and returns those whose result
+// has changed since their last reconcile.
 func (p *pending) differing(pool string, proxies []*ack.Proxy) []ipam.Ref {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,14 +126,14 @@ func (p *pending) differing(pool string, proxies []*ack.Proxy) []ipam.Ref {
 	return out
 }
 
-// count is the number of LoadBalancers that wait for proxies.
 func (p *pending) count() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.pools)
 }
 
-// kept says that this generation was once served by all on these addresses, but for a family of hosts that it can do without.
+// isAlreadyProgrammed reports whether the current generation of l is Programmed and its status
+// lists the allocated addresses. Host addresses of an optional IP family may be missing.
 func kept(l *clusterv1.LoadBalancer, g allocator.Grant) bool {
 	shown := func(e ipam.Entry) bool {
 		return slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {

@@ -17,13 +17,13 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// facts holds the allocation of a LoadBalancer and what the proxies report about it.
+// evaluation holds the allocation of a LoadBalancer and the proxies' reports about it.
 type facts struct {
 	backend.Request
 	grant allocator.Grant
 	pool  string                          // The proxy pool.
 	hosts []clusterv1.LoadBalancerAddress // The proxy host addresses that serve the LoadBalancer.
-	// kept is true if this generation was already programmed on these addresses.
+	// alreadyProgrammed is true if this generation was programmed on these addresses before.
 	kept       bool
 	programmed ack.Programmed
 	aside      []ack.Problem // Problems of proxies that are not in hosts.
@@ -63,15 +63,16 @@ func (f facts) addressProblem() *diag.Problem {
 	case missed != "":
 		return &diag.Problem{Reason: clusterv1.ReasonFamilyNotInPool, Message: f.missedText(missed)}
 	case len(aside) > 0:
-		return &diag.Problem{Reason: aside[0].Error, Message: "refused by proxies whose hosts are not shown: " + backend.PortErrors(aside)}
+		return &diag.Problem{Reason: aside[0].Error, Message: "some proxy hosts are omitted from the addresses because they cannot serve these ports: " + backend.PortErrors(aside)}
 	}
 	return nil
 }
 
-// portStatuses says what became of each port: refused by the spec, by the ledger, or by a proxy.
+// portStatuses returns the status of each port, including errors from validation, allocation and
+// the proxies.
 func portStatuses(f facts) []clusterv1.PortStatus {
 	ref := f.Ref()
-	has := map[netip.Addr][]ipam.Port{} // by address, of which it may hold single ports
+	has := map[netip.Addr][]ipam.Port{} // The allocated ports of each address.
 	for _, e := range f.grant.Held {
 		if h, holds := e.Holder(ref); holds {
 			has[e.Address] = append(has[e.Address], h.Ports...)
@@ -106,11 +107,11 @@ func judgeProgrammed(f facts, ports []clusterv1.PortStatus) backend.Outcome {
 	case len(p.Waiting) > 0:
 		return backend.Unmet(clusterv1.ReasonWaitingForProxies, "waiting for proxies: "+ack.Names(p.Waiting))
 	case len(p.Serving) == 0 && len(p.Starting) > 0:
-		return backend.Unmet(clusterv1.ReasonWaitingForProxies, fmt.Sprintf("the proxies of pool %s are starting", f.pool))
+		return backend.Unmet(clusterv1.ReasonWaitingForProxies, fmt.Sprintf("the proxies in pool %s are starting", f.pool))
 	case len(p.Serving) == 0 && len(p.Silent) > 0:
-		return backend.Unmet(clusterv1.ReasonNoProxies, fmt.Sprintf("no proxy of pool %s is alive (%d are silent): see to them, or start another", f.pool, len(p.Silent)))
+		return backend.Unmet(clusterv1.ReasonNoProxies, fmt.Sprintf("all proxies in pool %s are unreachable (%d in total); ask the hub's operator to check them or start another", f.pool, len(p.Silent)))
 	case len(p.Serving) == 0:
-		return backend.Unmet(clusterv1.ReasonNoProxies, fmt.Sprintf("there is no proxy of pool %s: start one", f.pool))
+		return backend.Unmet(clusterv1.ReasonNoProxies, fmt.Sprintf("proxy pool %s has no proxies; ask the hub's operator to start one", f.pool))
 	case len(backend.FailedPorts(ports)) == len(ports) && !f.somewhere:
 		return backend.NoPortServed(ports)
 	case f.homeless() != "":
@@ -119,7 +120,7 @@ func judgeProgrammed(f facts, ports []clusterv1.PortStatus) backend.Outcome {
 	return backend.Met(clusterv1.ReasonProgrammed, "")
 }
 
-// refusedAt is what the first of the problems says of a port, if one is of it.
+// withPortError returns port with the error of the first problem that applies to it.
 func refusedAt(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
 	for _, x := range problems {
 		if x.Port == 0 || x.Port == port.Port && x.Protocol == string(port.Protocol) {
@@ -130,13 +131,13 @@ func refusedAt(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.Port
 	return port
 }
 
-// grantedText names the addresses and where they come from.
+// allocatedMessage lists the allocated addresses and their pools.
 func grantedText(g allocator.Grant) string {
 	var out []string
 	for _, e := range g.Held {
-		text := fmt.Sprintf("%s of pool %s", e.Address, e.Pool)
+		text := fmt.Sprintf("%s from pool %s", e.Address, e.Pool)
 		if e.OfHosts() {
-			text = fmt.Sprintf("the proxies' hosts' %s addresses, of pool %s", ipam.FamilyOf(e.Address), e.Pool)
+			text = fmt.Sprintf("the %s addresses of the proxy hosts, from pool %s", ipam.FamilyOf(e.Address), e.Pool)
 		}
 		if !slices.Contains(out, text) {
 			out = append(out, text)
@@ -145,12 +146,14 @@ func grantedText(g allocator.Grant) string {
 	return strings.Join(out, ", ")
 }
 
-// waits says that a status adds nothing but that live proxies are waited for, which most often is over in a moment.
+// isWaitingForProxies reports whether the LoadBalancer has addresses and only waits for live
+// proxies to apply it.
 func waits(f facts) bool {
 	return len(f.grant.Held) > 0 && !f.kept && !f.programmed.Done() && len(f.programmed.Waiting)+len(f.programmed.Starting) > 0
 }
 
-// saidWaiting is what the status says of the proxies that this generation waits for; empty: nothing.
+// currentWaitingMessage returns the WaitingForProxies message of the current generation of l, or
+// "".
 func saidWaiting(l *clusterv1.LoadBalancer) string {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
 	if c == nil || c.ObservedGeneration != l.Generation || c.Reason != clusterv1.ReasonWaitingForProxies {

@@ -23,7 +23,7 @@ func port(n int32) clusterv1.Port { return clusterv1.Port{Port: n, Protocol: clu
 
 func describe(f facts) clusterv1.LoadBalancerStatus { return backend.Describe(&f.Request, f.status()) }
 
-// plain is a LoadBalancer that all is well with.
+// healthy returns the evaluation of a healthy LoadBalancer, with the given changes applied.
 func plain(change ...func(*facts)) facts {
 	f := facts{
 		Request: backend.Request{
@@ -58,7 +58,7 @@ func noGrant(f *facts) {
 	f.grant = allocator.Grant{Reason: clusterv1.ReasonPoolExhausted, Message: "The pool is empty: extend it."}
 }
 
-// granted are the ports that the ledger gave; the others wait.
+// withAllocatedPorts allocates the given ports and marks the others as in use.
 func granted(ports ...int32) func(*facts) {
 	return func(f *facts) {
 		h := ipam.Holder{Ref: ipam.Ref{Namespace: "prod", Name: "web"}}
@@ -67,20 +67,19 @@ func granted(ports ...int32) func(*facts) {
 		}
 		f.grant.Held[0].Holders = []ipam.Holder{h}
 		if len(ports) < len(f.LoadBalancer.Spec.Ports) {
-			f.grant.Reason, f.grant.Message = clusterv1.ReasonPortInUse, "It is held: use another."
+			f.grant.Reason, f.grant.Message = clusterv1.ReasonPortInUse, "The port is in use."
 		}
 	}
 }
 
-// published has the controller of endpoints say something.
+// published sets the EndpointPublished condition.
 func published(status metav1.ConditionStatus, reason string) func(*facts) {
 	return func(f *facts) {
 		f.LoadBalancer.Spec.Role = clusterv1.RoleControlPlane
-		f.LoadBalancer.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionEndpointPublished, Status: status, Reason: reason, Message: "Mend it.", ObservedGeneration: 3}}
+		f.LoadBalancer.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionEndpointPublished, Status: status, Reason: reason, Message: "Fix the endpoint.", ObservedGeneration: 3}}
 	}
 }
 
-// TestDescribe reads as: these facts make these conditions, and these errors of ports.
 func TestDescribe(t *testing.T) {
 	onWait := func(f *facts) {
 		f.programmed = ack.Programmed{Waiting: []ack.Waiting{{Proxy: "edge-2", Why: "has not applied it yet"}}}
@@ -89,42 +88,44 @@ func TestDescribe(t *testing.T) {
 		facts facts
 		want  string
 	}{
-		"all well":                             {plain(), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
-		"waiting":                              {plain(onWait), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
-		"starting":                             {plain(func(f *facts) { f.programmed = ack.Programmed{Starting: []string{"edge-1"}} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
-		"all silent":                           {plain(func(f *facts) { f.programmed = ack.Programmed{Silent: []string{"edge-1"}} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NoProxies Ready=False/NoProxies Degraded=False/AsExpected"},
-		"no address":                           {plain(noGrant), "Accepted=True/Accepted AddressGranted=False/PoolExhausted Programmed=False/Pending Ready=False/PoolExhausted Degraded=False/AsExpected"},
-		"refused as a whole":                   {plain(noGrant, problem(0, lb.Refused, clusterv1.ReasonClassNotFound)), "Accepted=False/ClassNotFound AddressGranted=False/Pending Programmed=False/Pending Ready=False/ClassNotFound Degraded=False/AsExpected TCP/80=ClassNotFound TCP/443=ClassNotFound"},
-		"every port refused":                   {plain(noGrant, problem(80, lb.Refused, "NotSupported"), problem(443, lb.Refused, "NotSupported")), "Accepted=False/NotSupported AddressGranted=False/Pending Programmed=False/Pending Ready=False/NotSupported Degraded=False/AsExpected TCP/80=NotSupported TCP/443=NotSupported"},
-		"one port refused":                     {plain(problem(80, lb.Refused, "NotSupported")), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/80=NotSupported"},
-		"one not bound":                        {plain(refusedBy(ack.Problem{Protocol: "TCP", Port: 80, Reason: "PortNotPermitted"})), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/80=PortNotPermitted"},
-		"none bound":                           {plain(refusedBy(ack.Problem{Reason: "AddressNotLocal"})), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=AddressNotLocal TCP/443=AddressNotLocal"},
-		"none bound any more, but it once was": {plain(refusedBy(ack.Problem{Reason: "PortInUse"}), func(f *facts) { f.kept = true }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotServed TCP/80=PortInUse TCP/443=PortInUse"},
-		"kept without proxies":                 {plain(func(f *facts) { f.kept, f.programmed = true, ack.Programmed{} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
-		"suspended keeps its address":          {plain(problem(0, lb.Refused, clusterv1.ReasonSuspended)), "Accepted=False/Suspended AddressGranted=True/AddressGranted Programmed=False/Pending Ready=False/Suspended Degraded=False/AsExpected TCP/80=Suspended TCP/443=Suspended"},
-		"a comfort that a proxy leaves out": {plain(func(f *facts) {
-			f.programmed.Without = []ack.Problem{{Field: "spec.proxy.clientAddress", Reason: "NotSupported", Message: "it can't be kept"}}
+		"healthy":                               {plain(), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"waiting":                               {plain(onWait), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
+		"starting":                              {plain(func(f *facts) { f.programmed = ack.Programmed{Starting: []string{"edge-1"}} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
+		"all proxies unreachable":               {plain(func(f *facts) { f.programmed = ack.Programmed{Silent: []string{"edge-1"}} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NoProxies Ready=False/NoProxies Degraded=False/AsExpected"},
+		"no address":                            {plain(noGrant), "Accepted=True/Accepted AddressGranted=False/PoolExhausted Programmed=False/Pending Ready=False/PoolExhausted Degraded=False/AsExpected"},
+		"LoadBalancer rejected":                 {plain(noGrant, problem(0, lb.Refused, clusterv1.ReasonClassNotFound)), "Accepted=False/ClassNotFound AddressGranted=False/Pending Programmed=False/Pending Ready=False/ClassNotFound Degraded=False/AsExpected TCP/80=ClassNotFound TCP/443=ClassNotFound"},
+		"every port rejected":                   {plain(noGrant, problem(80, lb.Refused, "NotSupported"), problem(443, lb.Refused, "NotSupported")), "Accepted=False/NotSupported AddressGranted=False/Pending Programmed=False/Pending Ready=False/NotSupported Degraded=False/AsExpected TCP/80=NotSupported TCP/443=NotSupported"},
+		"one port rejected":                     {plain(problem(80, lb.Refused, "NotSupported")), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/80=NotSupported"},
+		"one not bound":                         {plain(refusedBy(ack.Problem{Protocol: "TCP", Port: 80, Reason: "PortNotPermitted"})), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/80=PortNotPermitted"},
+		"none bound":                            {plain(refusedBy(ack.Problem{Reason: "AddressNotLocal"})), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=AddressNotLocal TCP/443=AddressNotLocal"},
+		"all ports fail after being programmed": {plain(refusedBy(ack.Problem{Reason: "PortInUse"}), func(f *facts) { f.kept = true }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotServed TCP/80=PortInUse TCP/443=PortInUse"},
+		"stays programmed without proxies":      {plain(func(f *facts) { f.kept, f.programmed = true, ack.Programmed{} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"suspended keeps its address":           {plain(problem(0, lb.Refused, clusterv1.ReasonSuspended)), "Accepted=False/Suspended AddressGranted=True/AddressGranted Programmed=False/Pending Ready=False/Suspended Degraded=False/AsExpected TCP/80=Suspended TCP/443=Suspended"},
+		"setting ignored by a proxy": {plain(func(f *facts) {
+			f.programmed.Without = []ack.Problem{{Field: "spec.proxy.clientAddress", Reason: "NotSupported", Message: "cannot preserve the source IP"}}
 		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
-		"a comfort left out":      {plain(problem(0, lb.ServedWithout, "NotSupported")), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
-		"no targets":              {plain(func(f *facts) { f.Groups = nil }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NoTargets"},
-		"all ports granted":       {plain(granted(80, 443)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
-		"one port is another's":   {plain(granted(80)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/443=PortInUse"},
-		"every port is another's": {plain(granted()), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=PortInUse TCP/443=PortInUse"},
+		"setting ignored by validation": {plain(problem(0, lb.ServedWithout, "NotSupported")), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
+		"no targets":                    {plain(func(f *facts) { f.Groups = nil }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NoTargets"},
+		"all ports allocated":           {plain(granted(80, 443)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"one port in use":               {plain(granted(80)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/443=PortInUse"},
+		"every port in use":             {plain(granted()), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=PortInUse TCP/443=PortInUse"},
 		"no target allowed": {plain(func(f *facts) {
-			f.Unusable = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed, Message: "no target: mend it"}
+			f.Unusable = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed, Message: "no target is allowed"}
 		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/TargetNotAllowed"},
 		"a required family is missing": {plain(func(f *facts) {
 			f.grant.Short, f.grant.Reason, f.grant.Message = true, clusterv1.ReasonFamilyNotInPool, "The pool has none: extend it."
 		}), "Accepted=True/Accepted AddressGranted=False/FamilyNotInPool Programmed=True/Programmed Ready=False/FamilyNotInPool Degraded=True/FamilyNotInPool"},
-		"an endpoint unpublished": {
+		"endpoint not published": {
 			plain(published(metav1.ConditionFalse, clusterv1.ReasonEndpointConflict)),
 			"EndpointPublished=False/EndpointConflict Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=False/EndpointConflict Degraded=False/AsExpected",
 		},
-		"another's is published": {
+		"not the primary endpoint": {
 			plain(published(metav1.ConditionFalse, clusterv1.ReasonNotPrimary)),
 			"EndpointPublished=False/NotPrimary Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected",
 		},
-		"a wish unfulfilled": {plain(func(f *facts) { f.grant.Reason, f.grant.Message = clusterv1.ReasonAddressInUse, "It is held." }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/AddressInUse"},
+		"requested address in use": {plain(func(f *facts) {
+			f.grant.Reason, f.grant.Message = clusterv1.ReasonAddressInUse, "The address is in use."
+		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/AddressInUse"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := describe(c.facts)
@@ -132,10 +133,10 @@ func TestDescribe(t *testing.T) {
 			for _, x := range s.Conditions {
 				got = append(got, x.Type+"="+string(x.Status)+"/"+x.Reason)
 				if x.ObservedGeneration != 3 {
-					t.Errorf("%s speaks of generation %d", x.Type, x.ObservedGeneration)
+					t.Errorf("%s has observedGeneration %d, want 3", x.Type, x.ObservedGeneration)
 				}
 				if x.Status == metav1.ConditionFalse && x.Reason != clusterv1.ReasonAsExpected && !strings.HasSuffix(x.Message, ".") {
-					t.Errorf("%s says %q", x.Type, x.Message)
+					t.Errorf("%s has message %q, want a full sentence", x.Type, x.Message)
 				}
 			}
 			for _, p := range s.Ports {
@@ -150,7 +151,7 @@ func TestDescribe(t *testing.T) {
 			again.LoadBalancer = again.LoadBalancer.DeepCopy()
 			again.LoadBalancer.Status = s
 			if twice := describe(again); len(twice.Conditions) != len(s.Conditions) || twice.Conditions[0] != s.Conditions[0] {
-				t.Error("described again, it differs")
+				t.Error("Describe is not idempotent")
 			}
 		})
 	}
@@ -167,27 +168,27 @@ func TestWhoIsWaitedForIsLeftAsItWasSaid(t *testing.T) {
 	}
 	f := waiting("edge-1", "edge-2")
 	if said := saidWaiting(f.LoadBalancer); said != "" {
-		t.Errorf("a new LoadBalancer says %q", said)
+		t.Errorf("new LoadBalancer: got message %q, want none", said)
 	}
 	f.LoadBalancer.Status = describe(f)
 	next := waiting("edge-2")
 	next.LoadBalancer = f.LoadBalancer
 	next.said = saidWaiting(f.LoadBalancer)
 	if s := describe(next); !equality.Semantic.DeepEqual(s, f.LoadBalancer.Status) {
-		t.Errorf("one proxy got through, and the status says %+v", s.Conditions)
+		t.Errorf("status changed while rate-limited: %+v", s.Conditions)
 	}
 	next.said = ""
 	if s := describe(next); equality.Semantic.DeepEqual(s, f.LoadBalancer.Status) {
-		t.Error("said anew, it says the same")
+		t.Error("status did not change after the rate limit ended")
 	}
 	next.said, next.programmed = saidWaiting(f.LoadBalancer), ack.Programmed{Serving: []string{"edge-1", "edge-2"}}
 	next.LoadBalancer.Status = describe(next)
 	if !meta.IsStatusConditionTrue(next.LoadBalancer.Status.Conditions, clusterv1.ConditionProgrammed) {
-		t.Errorf("served by all, and it says %+v", next.LoadBalancer.Status.Conditions)
+		t.Errorf("got conditions %+v, want Programmed", next.LoadBalancer.Status.Conditions)
 	}
 	next.LoadBalancer.Generation++
 	if said := saidWaiting(next.LoadBalancer); said != "" {
-		t.Errorf("the next generation says %q", said)
+		t.Errorf("new generation: got message %q, want none", said)
 	}
 }
 
@@ -195,15 +196,15 @@ func TestPendingRests(t *testing.T) {
 	p, r, began := newPending(), ipam.Ref{Namespace: "prod", Name: "web"}, time.Now()
 	p.ask(r, question{uid: "u", pool: "edge", since: began})
 	if rest, told := p.rest(r, began); rest != moment || told {
-		t.Errorf("rests %s, told %v", rest, told)
+		t.Errorf("unexpected delay %s (reported: %v)", rest, told)
 	}
 	p.told(r, began.Add(moment))
 	if rest, told := p.rest(r, began.Add(2*moment)); rest != anew-moment || !told {
-		t.Errorf("rests %s, told %v", rest, told)
+		t.Errorf("unexpected delay %s (reported: %v)", rest, told)
 	}
 	p.ask(r, question{uid: "u", generation: 2, pool: "edge", since: began.Add(anew)})
 	if rest, told := p.rest(r, began.Add(anew)); rest != moment || told {
-		t.Errorf("a new question rests %s, told %v", rest, told)
+		t.Errorf("new generation: got delay %s (reported: %v), want the initial delay", rest, told)
 	}
 }
 
@@ -214,11 +215,11 @@ func TestPendingAsksTheFirstNeedAndWakesOnAnotherAnswer(t *testing.T) {
 	later := q
 	later.need[ack.TargetGroups] = 9
 	if got := p.ask(r, later); got.need[ack.TargetGroups] != 5 {
-		t.Errorf("needs %d: a TargetGroup's later change moved what is waited for", got.need[ack.TargetGroups])
+		t.Errorf("got TargetGroup version %d, want the original 5", got.need[ack.TargetGroups])
 	}
 	later.need[ack.Addresses] = 7
 	if got := p.ask(r, later); got.need[ack.Addresses] != 7 {
-		t.Errorf("needs %d: an Address changed since, and nobody waits for that", got.need[ack.Addresses])
+		t.Errorf("got Address version %d, want 7", got.need[ack.Addresses])
 	}
 	later.need[ack.Addresses], q = 0, question{uid: "u2", generation: 1, addresses: "192.0.2.7", pool: "edge", need: q.need}
 	p.ask(r, q)
@@ -227,20 +228,20 @@ func TestPendingAsksTheFirstNeedAndWakesOnAnotherAnswer(t *testing.T) {
 	proxies := []*ack.Proxy{proxy}
 	p.answered(r, ack.JudgeProgrammed(r.Namespace, r.Name, q.need, proxies))
 	if got := p.differing("edge", proxies); len(got) != 0 {
-		t.Errorf("woken without news: %v", got)
+		t.Errorf("got changed LoadBalancers %v, want none", got)
 	}
 	through := *proxy
 	through.Through = ack.Vector{ack.TargetGroups: 5}
 	if got := p.differing("edge", []*ack.Proxy{&through}); len(got) != 1 {
-		t.Errorf("not woken: %v", got)
+		t.Errorf("got changed LoadBalancers %v, want one", got)
 	}
 	later.generation = 2
 	if got := p.ask(r, later); got.need[ack.TargetGroups] != 9 {
-		t.Errorf("a new generation needs %d", got.need[ack.TargetGroups])
+		t.Errorf("new generation: got TargetGroup version %d, want 9", got.need[ack.TargetGroups])
 	}
 	p.forget(r)
 	if p.count() != 0 {
-		t.Error("not forgotten")
+		t.Error("LoadBalancer is still tracked after forget")
 	}
 }
 

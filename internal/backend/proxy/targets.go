@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/machines"
 )
 
-// proxies are the witness of LoadBalancers that our proxies serve.
+// targetObserver derives the state of a LoadBalancer's targets from the proxies' reports.
 type proxies struct {
 	of    string
 	all   []*ack.Proxy
@@ -34,7 +34,7 @@ func (p *proxies) State() backend.ObserverState {
 
 func (p *proxies) paused() string {
 	if p.of == "" {
-		return "" // none of a pool
+		return "" // The LoadBalancer has no proxy pool.
 	}
 	if frozen := slices.DeleteFunc(slices.Clone(p.all), func(x *ack.Proxy) bool { return x.Out || !x.Frozen() }); len(frozen) > 0 {
 		return ack.FrozenText(frozen)
@@ -47,8 +47,9 @@ func (p *proxies) cleanupBlocked() string {
 	case len(t.Frozen) > 0:
 		return ack.FrozenText(t.Frozen)
 	case len(t.Unseen) > 0:
-		// The hub may have changed under it, and it says so with its next word. One that doesn't renew its Lease falls silent.
-		return fmt.Sprintf("proxy %s has yet to be heard of by this manager", t.Unseen[0].Name)
+		// The proxy's next update may report that the hub was restored. The wait ends when its Lease is
+		// renewed or expires.
+		return fmt.Sprintf("proxy %s has not renewed its Lease since this manager started", t.Unseen[0].Name)
 	}
 	return ""
 }
@@ -64,8 +65,8 @@ func (p *proxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered 
 	}
 	return func(at int) lifecycle.Sight {
 		s := seen(at)
-		if s.Gone { // of nobody: proxies may serve what they had of another hub, from which the LoadBalancer has moved
-			s.Gone, s.By, s.Waits = false, "pool "+p.of, "it has no proxy here, and those of another hub may send to it until they have come"
+		if s.Gone { // No proxy confirmed this. After a move, proxies may still use the previous hub.
+			s.Gone, s.By, s.Waits = false, "pool "+p.of, "no proxy is registered with this hub, and proxies that use a previous hub may still send traffic to the target"
 		}
 		return s
 	}, nil

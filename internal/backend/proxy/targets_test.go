@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Nobody's word proves nothing: where a pool has no proxy here, those of another hub may send yet.
+// If a pool has no proxies in this hub, proxies that use a previous hub may still send traffic.
 func TestAPoolWithoutProxiesProvesNothing(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", Generation: 7, ResourceVersion: "7"},
@@ -25,18 +25,18 @@ func TestAPoolWithoutProxiesProvesNothing(t *testing.T) {
 		has  []*ack.Proxy
 		gone bool
 	}{
-		"none": {"edge", nil, false}, "another pool's": {"edge", []*ack.Proxy{other}, false}, "one that was put out": {"edge", []*ack.Proxy{out}, true}, "it isn't known which pool": {"", nil, true},
+		"none": {"edge", nil, false}, "proxy in another pool": {"edge", []*ack.Proxy{other}, false}, "fenced proxy": {"edge", []*ack.Proxy{out}, true}, "unknown pool": {"", nil, true},
 	} {
 		p := &proxies{of: c.pool, asked: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return c.has, nil }}
 		sees, err := p.Observe(t.Context(), g, func(*v1alpha1.Target) *backend.TargetEntry { return &backend.TargetEntry{} })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s := sees(0); s.Gone != c.gone || !c.gone && !strings.Contains(s.Waits, "no proxy here") {
+		if s := sees(0); s.Gone != c.gone || !c.gone && !strings.Contains(s.Waits, "no proxy is registered") {
 			t.Errorf("%s: %+v", name, s)
 		}
 		if s := sees(1); s.Live != 0 || s.Gone || s.By != "" {
-			t.Errorf("%s, of one that serves: %+v", name, s)
+			t.Errorf("%s: got %+v for the serving target, want an empty observation", name, s)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (s *Services) Ensure(ctx context.Context, req *backend.Request) (backend.St
 		return backend.Status{}, err
 	}
 	state, err := s.ensure(ctx, Wanted{LoadBalancer: req.LoadBalancer, Class: req.Class, Tenant: req.Tenant, Admission: admission, Problems: req.Problems, Groups: req.Groups})
-	state.From = " of the hub's Service"
+	state.From = " from the backing Service in the hub"
 	return state.Status(req), err
 }
 
@@ -96,7 +96,7 @@ func (s *Services) WatchTargets(m *setup.Manager, c controller.Controller, match
 	}))
 }
 
-// ownerRequests names the LoadBalancer that a Service or an EndpointSlice was made for.
+// ownerRequests maps a Service or EndpointSlice to its LoadBalancer.
 func ownerRequests(_ context.Context, o client.Object) []reconcile.Request {
 	if name := LoadBalancerOf(o); name != "" {
 		return []reconcile.Request{setup.Request(o.GetNamespace(), name)}

@@ -1,16 +1,12 @@
-// Package service turns a LoadBalancer whose class has spec.service into a Service of the hub and EndpointSlices, and that
-// Service's status into what the LoadBalancer says:
+// Package service is the backend for classes with spec.service. It implements a LoadBalancer with a
+// selectorless Service in the hub and one EndpointSlice per TargetGroup and IP family, and copies
+// the Service's status back.
 //
-//	LoadBalancer, class ─▶ Service without selector ──▶ the hub's own implementation ──▶ its status ─▶ State
-//	TargetGroups, Tenant ─▶ build.EndpointsOf ─▶ one EndpointSlice a TargetGroup and family
+// The address belongs to the Service, not to an AddressPool. A rejected LoadBalancer therefore
+// keeps its Service and only loses its endpoints.
 //
-// What a LoadBalancer has in the hub is its Service's to hold, not the ledger's. So a LoadBalancer that is refused keeps its
-// Service, and with it its address, and loses its endpoints alone.
-//
-// The Service comes before its EndpointSlices, and the slices go with it: they are found by the Service's name, so that
-// next to a Service of somebody else they would take its traffic. A Service of that name that was not made
-// for the LoadBalancer is left as it is.
-//
-// The order of writes, then: Service, slices, the LoadBalancer's status. And at the end: the Service, and once it is
-// gone whatever its implementation keeps it for, the slices, then the LoadBalancer's finalizer.
+// EndpointSlices attach to a Service by name, so they would take traffic from an unrelated Service
+// with that name. The backend therefore creates the Service first and never modifies a Service that
+// it does not own. On deletion it waits for the Service's finalizers, deletes the slices, and only
+// then lets the LoadBalancer's finalizer be removed.
 package service

@@ -16,21 +16,21 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// slices are the EndpointSlices that a Service has to have: one for each TargetGroup and family of the Service that has endpoints.
-// A group has at most 100 targets, each with one address a family, and targets don't move between groups: so an endpoint stays in
-// its slice. lack says what is amiss; nil: nothing.
+// slices returns the desired EndpointSlices of s, one per TargetGroup and IP family with endpoints,
+// and any problem with the targets. A group has at most 100 targets and targets never move between
+// groups, so an endpoint stays in its slice.
 func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, lack *diag.Problem) {
 	groups := slices.Clone(w.Groups)
 	slices.SortFunc(groups, func(a, b v1alpha1.TargetGroup) int { return strings.Compare(a.Name, b.Name) })
 	members := map[discoveryv1.AddressType][]lb.Member{}
-	fix := "see to the targets of the TargetGroups that are selected"
+	fix := "check that the target Nodes or Pods are ready"
 	for i := range groups {
 		e := translate.EndpointsOf(&groups[i], w.Tenant, w.Admission)
 		members[discoveryv1.AddressTypeIPv4] = append(members[discoveryv1.AddressTypeIPv4], e.IPv4...)
 		members[discoveryv1.AddressTypeIPv6] = append(members[discoveryv1.AddressTypeIPv6], e.IPv6...)
 		if len(e.Problems) > 0 && lack == nil {
 			lack = diag.Problemf(e.Problems[0].Reason, "TargetGroup %s: %s", groups[i].Name, e.Problems[0].Message)
-			fix = lack.Message // why there may be none
+			fix = lack.Message // This problem may explain why no target is active.
 		}
 	}
 	for _, family := range s.Spec.IPFamilies {
@@ -38,15 +38,16 @@ func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, la
 		made, active := w.ofFamily(s, kind, members[kind])
 		out = append(out, made...)
 		if !active {
-			lack = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target takes new connections over %s: %s", family, fix)
+			lack = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target accepts new %s connections: %s", family, fix)
 		}
 	}
 	return out, lack
 }
 
-// ofFamily makes the slices of one family; active says whether an endpoint of it is ready.
+// slicesForFamily builds the EndpointSlices of one IP family. active is true if any endpoint is
+// ready.
 func (w *Wanted) ofFamily(s *corev1.Service, kind discoveryv1.AddressType, members []lb.Member) (out []*discoveryv1.EndpointSlice, active bool) {
-	best := map[netip.Addr]int{} // an address in two groups is one endpoint
+	best := map[netip.Addr]int{} // Deduplicate addresses, preferring a usable target.
 	for i, m := range members {
 		if at, known := best[m.Address]; !known || !usable(members[at]) && usable(m) {
 			best[m.Address] = i
@@ -76,11 +77,11 @@ func (w *Wanted) ofFamily(s *corev1.Service, kind discoveryv1.AddressType, membe
 	return out, active
 }
 
-// usable says that a member takes new connections.
+// usable reports whether a target accepts new connections.
 func usable(m lb.Member) bool { return m.Ready && !m.Draining && m.Weight > 0 }
 
-// endpoint carries a member's state over, in Kubernetes' words: one that drains is terminating, and serves what it has; one whose
-// cluster says that it isn't ready doesn't serve.
+// endpoint converts a target to an endpoint. A draining target is terminating, and a target that is
+// not ready is not serving.
 func (w *Wanted) endpoint(m lb.Member) discoveryv1.Endpoint {
 	ready, serving, terminating := usable(m), m.Ready, m.Draining
 	e := discoveryv1.Endpoint{
@@ -96,7 +97,7 @@ func (w *Wanted) endpoint(m lb.Member) discoveryv1.Endpoint {
 	return e
 }
 
-// slice is one without endpoints.
+// slice returns an EndpointSlice without endpoints.
 func (w *Wanted) slice(s *corev1.Service, group string, kind discoveryv1.AddressType) *discoveryv1.EndpointSlice {
 	yes := true
 	out := &discoveryv1.EndpointSlice{

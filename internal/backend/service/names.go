@@ -15,13 +15,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// manager is what EndpointSlices name as theirs, so that Kubernetes' own controller leaves them alone.
+// managedBy is the value of the managed-by label, which makes the Kubernetes EndpointSlice
+// controller ignore these slices.
 const manager = "fairlead"
 
-// annotationKeys on a Service lists the labels and annotations that came from its class, so that they go with it.
+// annotationKeys lists the labels and annotations that a Service got from its class, so that they
+// can be removed when the class changes.
 const annotationKeys = "fairlead.dev/class-keys"
 
-// NameOf is the name of a LoadBalancer's Service: its own, or one made from that where no Service can have it.
+// NameOf returns the name of a LoadBalancer's Service. It is the LoadBalancer's name, or a hash if
+// that is not a valid Service name.
 func NameOf(loadBalancer string) string {
 	if len(validation.IsDNS1035Label(loadBalancer)) == 0 {
 		return loadBalancer
@@ -29,7 +32,7 @@ func NameOf(loadBalancer string) string {
 	return "lb-" + hash(loadBalancer)
 }
 
-// sliceName is unique among all Services of a namespace.
+// sliceName returns an EndpointSlice name that is unique in the namespace.
 func sliceName(service, group string, family discoveryv1.AddressType) string {
 	return service + "-" + strings.ToLower(string(family)) + "-" + hash(group)
 }
@@ -39,7 +42,7 @@ func hash(s string) string {
 	return hex.EncodeToString(sum[:5])
 }
 
-// portName is that of a port in Service and slices: where the LoadBalancer's port has none that both take, it is made from protocol and port.
+// portName returns the name of p, or a generated name if that is not valid for a Service port.
 func portName(p clusterv1.Port) string {
 	if len(validation.IsDNS1123Label(p.Name)) == 0 {
 		return p.Name
@@ -51,7 +54,6 @@ func protocol(p clusterv1.Port) corev1.Protocol {
 	return corev1.Protocol(cmp.Or(p.Protocol, clusterv1.ProtocolTCP))
 }
 
-// ownedBy is the LoadBalancer's part in a Service's metadata.
 func ownedBy(l *clusterv1.LoadBalancer) metav1.OwnerReference {
 	yes := true
 	return metav1.OwnerReference{
@@ -59,11 +61,11 @@ func ownedBy(l *clusterv1.LoadBalancer) metav1.OwnerReference {
 	}
 }
 
-// madeFor says whether a Service was made for a LoadBalancer of that name, be it an earlier one.
+// isOwnedBy reports whether a LoadBalancer with the given name controls s. It ignores the UID.
 func madeFor(s *corev1.Service, loadBalancer string) bool {
 	o := metav1.GetControllerOf(s)
 	return o != nil && o.APIVersion == clusterv1.GroupVersion.String() && o.Kind == "LoadBalancer" && o.Name == loadBalancer
 }
 
-// LoadBalancerOf names the LoadBalancer that a Service or an EndpointSlice was made for, as its label has it.
+// LoadBalancerOf returns the LoadBalancer name from the label of a Service or EndpointSlice.
 func LoadBalancerOf(o metav1.Object) string { return o.GetLabels()[v1alpha1.LabelFor] }

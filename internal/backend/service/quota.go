@@ -9,7 +9,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// Observe notes a Service of the cache.
+// Observe records a Service from the informer.
 func (s *Services) Observe(o *corev1.Service) {
 	if name := LoadBalancerOf(o); madeFor(o, name) {
 		s.mu.Lock()
@@ -18,7 +18,8 @@ func (s *Services) Observe(o *corev1.Service) {
 	}
 }
 
-// ObserveSlice notes an EndpointSlice of the cache: its Service may be gone.
+// ObserveSlice records an EndpointSlice from the informer, so that it is cleaned up even if its
+// Service is gone.
 func (s *Services) ObserveSlice(o *discoveryv1.EndpointSlice) {
 	if name := LoadBalancerOf(o); name != "" && o.Labels[discoveryv1.LabelManagedBy] == manager {
 		s.mu.Lock()
@@ -27,7 +28,7 @@ func (s *Services) ObserveSlice(o *discoveryv1.EndpointSlice) {
 	}
 }
 
-// Has says whether a LoadBalancer has, or may have, a Service.
+// Has reports whether a Service may exist for a LoadBalancer.
 func (s *Services) Has(ref ipam.Ref) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -35,7 +36,7 @@ func (s *Services) Has(ref ipam.Ref) bool {
 	return ok
 }
 
-// Count is how many LoadBalancers of a namespace have a Service.
+// Count returns the number of LoadBalancers in a namespace that have a Service.
 func (s *Services) Count(namespace string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +53,8 @@ func (s *Services) count(namespace string) int {
 	return n
 }
 
-// admit says why the Tenant's quota doesn't allow one more; else the LoadBalancer counts from now on. Who waits longest comes first.
+// admit counts the LoadBalancer against the Tenant's quota, or returns a blocker if the quota is
+// exhausted. Older LoadBalancers are admitted first.
 func (s *Services) admit(ref ipam.Ref, w Wanted) *trouble {
 	granted := s.Granted(ref.Namespace)
 	s.mu.Lock()
@@ -71,7 +73,7 @@ func (s *Services) admit(ref ipam.Ref, w Wanted) *trouble {
 		}
 		if used+ahead >= bound {
 			s.waiting[ref] = created
-			return &trouble{reason: clusterv1.ReasonQuotaExceeded, message: fmt.Sprintf("the Tenant has %d loadbalancers, needs 1 more and may have %d: delete a LoadBalancer, or ask the hub's operator for a larger spec.quota.loadBalancers", used, bound)}
+			return &trouble{reason: clusterv1.ReasonQuotaExceeded, message: fmt.Sprintf("load balancer quota exceeded (%d in use, limit %d); delete a load balancer, or ask the hub's operator to raise the Tenant's spec.quota.loadBalancers", used, bound)}
 		}
 	}
 	delete(s.waiting, ref)
@@ -80,7 +82,7 @@ func (s *Services) admit(ref ipam.Ref, w Wanted) *trouble {
 	return nil
 }
 
-// leave takes a LoadBalancer from those that wait; forget from those that have a Service, too.
+// stopWaiting clears a LoadBalancer's pending quota request and name conflict.
 func (s *Services) leave(ref ipam.Ref) {
 	s.mu.Lock()
 	_, waited := s.waiting[ref]
@@ -103,7 +105,7 @@ func (s *Services) forget(ref ipam.Ref) {
 	}
 }
 
-// wakeWaiting has those of a namespace that wait for its quota look again.
+// enqueueWaiting enqueues the LoadBalancers in a namespace that wait for quota.
 func (s *Services) wakeWaiting(namespace string) {
 	var refs []ipam.Ref
 	s.mu.Lock()
@@ -118,5 +120,5 @@ func (s *Services) wakeWaiting(namespace string) {
 	}
 }
 
-// NamespaceChanged is called when the ledger's count of a namespace's LoadBalancers may be another.
+// NamespaceChanged must be called when the allocator's quota usage in a namespace may have changed.
 func (s *Services) NamespaceChanged(namespace string) { s.wakeWaiting(namespace) }

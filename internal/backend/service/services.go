@@ -23,51 +23,58 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// SlicesByService is the index of EndpointSlices by the Service that they are of.
+// SlicesByService is the name of the cache index of EndpointSlices by Service name.
 const SlicesByService = "service"
 
-// ServiceOf is what SlicesByService indexes by.
+// ServiceOf is the index function for SlicesByService.
 func ServiceOf(o client.Object) []string {
 	return []string{o.GetLabels()[discoveryv1.LabelServiceName]}
 }
 
-// later is when to look again at what nobody tells: a Service of somebody else, or a refusal of the API server.
+// retryInterval is how often the backend retries after a name conflict or a rejected request, which
+// no watch covers.
 const later = 15 * time.Second
 
-// Options of Services.
+// Options configures a Backend.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads Services and EndpointSlices with the label fairlead.dev/for from a cache with the index SlicesByService.
+	// Client reads from a cache that holds only Fairlead's Services and EndpointSlices. The cache
+	// must have the SlicesByService index.
 	Client client.Client
-	// Reader reads all, live.
+	// Reader reads directly from the API server.
 	Reader client.Reader
-	// Granted is how many LoadBalancers of a namespace have an address of the ledger.
+	// QuotaUsed returns the number of LoadBalancers in a namespace that have an address from an
+	// AddressPool.
 	Granted func(namespace string) int
-	// Wake looks again at a LoadBalancer; WakeWaiters at those of a namespace that wait for the ledger.
+	// Enqueue enqueues a LoadBalancer. QuotaFreed enqueues those in a namespace that wait for the
+	// allocator.
 	Wake        func(ipam.Ref)
 	WakeWaiters func(namespace string)
 	Now         func() time.Time
 }
 
-// Services writes what LoadBalancers have in the hub. It is safe for concurrent use, but for two calls about one LoadBalancer.
+// Backend implements LoadBalancers with Services in the hub. It is safe for concurrent use with
+// different LoadBalancers.
 type Services struct {
 	Options
 	mu sync.Mutex
-	// made are the LoadBalancers for which a Service is there, or may be: the cache may not know it yet.
+	// owners holds the LoadBalancers for which a Service may exist, even if it is not in the cache
+	// yet.
 	made map[ipam.Ref]struct{}
-	// taken are those whose name a Service of somebody else had.
+	// conflicts holds the LoadBalancers whose name is used by an unrelated Service.
 	taken map[ipam.Ref]struct{}
-	// waiting for the Tenant's quota, with the time of their creation.
+	// waiting maps the LoadBalancers that wait for quota to their creation time.
 	waiting map[ipam.Ref]time.Time
 }
 
-// New has made nothing yet.
+// New returns a Backend.
 func New(o Options) *Services {
 	return &Services{Options: o, made: map[ipam.Ref]struct{}{}, taken: map[ipam.Ref]struct{}{}, waiting: map[ipam.Ref]time.Time{}}
 }
 
-// ensure makes Service and slices as they have to be, and returns what the Service says. Where the whole LoadBalancer is refused, or its
-// class is gone, the Service stays as it is, and its endpoints go. An error is one of the API server's: try again.
+// ensure reconciles the Service and its EndpointSlices and returns the Service's state. If the
+// LoadBalancer is rejected or its class is missing, it keeps the Service but deletes the slices.
+// Errors come from the API server and should be retried.
 func (s *Services) ensure(ctx context.Context, w Wanted) (backend.ResourceState, error) {
 	ref := ipam.Ref{Namespace: w.LoadBalancer.Namespace, Name: w.LoadBalancer.Name}
 	have, err := s.find(ctx, ref)
@@ -94,15 +101,15 @@ func (s *Services) ensure(ctx context.Context, w Wanted) (backend.ResourceState,
 	out := read(have)
 	out.Degraded = lack
 	if missed := unmet(w.LoadBalancer.Spec.Addresses, out.Addresses); missed != "" && len(out.Addresses) > 0 && lack == nil {
-		out.Degraded = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "%s is wanted, and the hub's implementation of Services gave another: leave the wish out", missed)
+		out.Degraded = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "address %s was requested, but the hub's load balancer controller assigned a different one; remove the requested address", missed)
 	}
 	if len(out.Addresses) == 0 {
-		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("Service %s/%s of the hub has no address yet: wait, or see its events and the hub's implementation of Services", have.Namespace, have.Name)
+		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("the backing Service %s/%s in the hub has no address yet; if this persists, ask the hub's operator to check its events", have.Namespace, have.Name)
 	}
 	return out, nil
 }
 
-// unmet is the first wish that is not among the addresses; "" if there is none.
+// firstUnassigned returns the first requested address that was not assigned, or "".
 func unmet(wanted []string, given []clusterv1.LoadBalancerAddress) string {
 	have := map[string]bool{}
 	for _, a := range given {
@@ -116,15 +123,16 @@ func unmet(wanted []string, given []clusterv1.LoadBalancerAddress) string {
 	return ""
 }
 
-// trouble is why there is no Service, or none as it has to be.
+// blocker describes why the Service cannot be reconciled and when to retry.
 type trouble struct {
 	reason, message string
 	again           time.Duration
-	// foreign: the Service of that name is somebody else's.
+	// nameConflict is true if an unrelated Service has the same name.
 	foreign bool
 }
 
-// state is what a LoadBalancer has in spite of a trouble. Slices that a Service of somebody else would find are taken away.
+// blockedState returns the state of a LoadBalancer that t blocks. On a name conflict it deletes the
+// EndpointSlices, which would otherwise attach to the unrelated Service.
 func (s *Services) state(ctx context.Context, ref ipam.Ref, have *corev1.Service, t *trouble, err error) (backend.ResourceState, error) {
 	if err != nil {
 		return backend.ResourceState{}, err
@@ -140,7 +148,8 @@ func (s *Services) state(ctx context.Context, ref ipam.Ref, have *corev1.Service
 	return out, nil
 }
 
-// find reads a LoadBalancer's Service, whoever made it; nil: there is none that is known of.
+// find returns the Service with the LoadBalancer's name, regardless of its owner, or nil if none is
+// known.
 func (s *Services) find(ctx context.Context, ref ipam.Ref) (*corev1.Service, error) {
 	out, key := &corev1.Service{}, types.NamespacedName{Namespace: ref.Namespace, Name: NameOf(ref.Name)}
 	err := s.Client.Get(ctx, key, out)
@@ -156,8 +165,8 @@ func (s *Services) find(ctx context.Context, ref ipam.Ref) (*corev1.Service, err
 	return out, nil
 }
 
-// unseen says whether there may be a Service that the cache doesn't have: one that was made a moment ago, whose label
-// somebody took, or somebody else's.
+// mayBeUncached reports whether the Service may be missing from the cache because it was just
+// created, lost its label, or does not belong to Fairlead.
 func (s *Services) unseen(ref ipam.Ref) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,7 +175,7 @@ func (s *Services) unseen(ref ipam.Ref) bool {
 	return taken || made
 }
 
-// service makes the Service as it has to be, or says why it isn't.
+// ensureService creates or updates the Service.
 func (s *Services) service(ctx context.Context, ref ipam.Ref, w Wanted, have *corev1.Service) (*corev1.Service, *trouble, error) {
 	if have == nil {
 		return s.create(ctx, ref, w)
@@ -175,14 +184,14 @@ func (s *Services) service(ctx context.Context, ref ipam.Ref, w Wanted, have *co
 	case !madeFor(have, ref.Name):
 		return have, s.foreign(ref, have), nil
 	case metav1.GetControllerOf(have).UID != w.LoadBalancer.UID && have.DeletionTimestamp == nil:
-		if err := s.remove(ctx, have); err != nil { // of an earlier LoadBalancer of this name
+		if err := s.remove(ctx, have); err != nil { // It belongs to a deleted LoadBalancer with the same name.
 			return nil, nil, err
 		}
 		fallthrough
 	case have.DeletionTimestamp != nil:
 		return have, &trouble{
 			reason:  clusterv1.ReasonWaitingForService,
-			message: fmt.Sprintf("Service %s/%s of the hub is being deleted, and is made anew once it is gone: see to its finalizers %q", have.Namespace, have.Name, have.Finalizers),
+			message: fmt.Sprintf("the backing Service %s/%s in the hub is being deleted and will be recreated; if this persists, ask the hub's operator to check its finalizers %q", have.Namespace, have.Name, have.Finalizers),
 		}, nil
 	}
 	next := w.into(have)
@@ -190,13 +199,13 @@ func (s *Services) service(ctx context.Context, ref ipam.Ref, w Wanted, have *co
 		return have, nil, nil
 	}
 	if err := s.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
-		t, err := refusedBy(err, "changing", have)
+		t, err := refusedBy(err, "updating", have)
 		return have, t, err
 	}
 	return next, nil, nil
 }
 
-// create makes a Service where there is none, if the Tenant's quota allows one more.
+// create creates the Service if the Tenant's quota allows it.
 func (s *Services) create(ctx context.Context, ref ipam.Ref, w Wanted) (*corev1.Service, *trouble, error) {
 	if t := s.admit(ref, w); t != nil {
 		return nil, t, nil
@@ -204,7 +213,7 @@ func (s *Services) create(ctx context.Context, ref ipam.Ref, w Wanted) (*corev1.
 	next := w.into(&corev1.Service{})
 	err := s.Client.Create(ctx, next, client.FieldOwner(kube.FieldManager))
 	if err == nil {
-		s.Logger.Info("service made", "loadbalancer", ref.String(), "service", next.Name)
+		s.Logger.Info("created Service", "loadbalancer", ref.String(), "service", next.Name)
 		return next, nil, nil
 	}
 	if apierrors.IsAlreadyExists(err) {
@@ -218,9 +227,9 @@ func (s *Services) create(ctx context.Context, ref ipam.Ref, w Wanted) (*corev1.
 		s.forget(ref)
 		return have, s.foreign(ref, have), nil
 	}
-	t, err := refusedBy(err, "making", next)
+	t, err := refusedBy(err, "creating", next)
 	if t != nil {
-		s.forget(ref) // where the answer is unknown, it may have been made
+		s.forget(ref) // Only a rejection guarantees that the Service was not created.
 	}
 	return nil, t, err
 }
@@ -231,11 +240,12 @@ func (s *Services) foreign(ref ipam.Ref, have *corev1.Service) *trouble {
 	s.mu.Unlock()
 	return &trouble{
 		reason: clusterv1.ReasonNameTaken, again: later, foreign: true,
-		message: fmt.Sprintf("Service %s/%s of the hub was not made for this LoadBalancer, and is left as it is: rename one of the two", have.Namespace, have.Name),
+		message: fmt.Sprintf("an unrelated Service %s/%s already exists in the hub; use another name, or ask the hub's operator to rename that Service", have.Namespace, have.Name),
 	}
 }
 
-// release takes away what was made for a LoadBalancer. It says what of it is still there; "" : nothing, and nothing will be.
+// release deletes the Service and EndpointSlices of a LoadBalancer. It returns a progress message,
+// or "" once they are gone.
 func (s *Services) release(ctx context.Context, ref ipam.Ref) (left string, err error) {
 	s.leave(ref)
 	if !s.Has(ref) {
@@ -250,10 +260,10 @@ func (s *Services) release(ctx context.Context, ref ipam.Ref) (left string, err 
 			if err := s.remove(ctx, have); err != nil {
 				return "", err
 			}
-			s.Logger.Info("service deleted", "loadbalancer", ref.String(), "service", have.Name)
-			return fmt.Sprintf("Service %s/%s of the hub is being deleted", have.Namespace, have.Name), nil
+			s.Logger.Info("deleted Service", "loadbalancer", ref.String(), "service", have.Name)
+			return fmt.Sprintf("the backing Service %s/%s in the hub is being deleted", have.Namespace, have.Name), nil
 		}
-		return fmt.Sprintf("Service %s/%s of the hub is being deleted, and held by %s: see to the hub's implementation of Services", have.Namespace, have.Name, strings.Join(have.Finalizers, ", ")), nil
+		return fmt.Sprintf("deletion of the backing Service %s/%s in the hub is waiting for finalizers %s; ask the hub's operator to check the hub's load balancer controller", have.Namespace, have.Name, strings.Join(have.Finalizers, ", ")), nil
 	}
 	of := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: NameOf(ref.Name)}}
 	if err := s.prune(ctx, of, nil); err != nil {

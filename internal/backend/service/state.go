@@ -9,10 +9,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// maxAddresses is what a LoadBalancer's status takes.
+// maxAddresses is the maximum number of Service addresses that are copied to a LoadBalancer's
+// status.
 const maxAddresses = 8
 
-// read is what a Service's status says.
+// stateOf returns the addresses and port errors of a Service.
 func read(s *corev1.Service) backend.ResourceState {
 	var out backend.ResourceState
 	if s.Spec.Type == corev1.ServiceTypeClusterIP {
@@ -28,7 +29,7 @@ func read(s *corev1.Service) backend.ResourceState {
 			if _, known := out.Port(number, protocol); p.Error != nil && *p.Error != "" && !known {
 				out.Ports = append(out.Ports, clusterv1.PortStatus{
 					Port: number, Protocol: protocol, Error: *p.Error,
-					Message: fmt.Sprintf("the hub's implementation of Services says %s: see the events of Service %s/%s in the hub", *p.Error, s.Namespace, s.Name),
+					Message: fmt.Sprintf("the hub's load balancer controller reports %s; ask the hub's operator to check the events of Service %s/%s in the hub", *p.Error, s.Namespace, s.Name),
 				})
 			}
 		}
@@ -36,8 +37,8 @@ func read(s *corev1.Service) backend.ResourceState {
 	return out
 }
 
-// add notes an address, or else a name. An ingress's ipMode is not kept: it speaks of the hub's nodes, and in the cluster of a Service the
-// traffic always comes from outside.
+// addAddress appends the IP address, or the host name if there is no valid IP. The ingress ipMode
+// is not copied, because it only applies to the hub's own Nodes.
 func add(s *backend.ResourceState, ip, name string) {
 	if len(s.Addresses) == maxAddresses {
 		return

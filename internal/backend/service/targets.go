@@ -18,17 +18,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// endpoints are the witness of LoadBalancers that a Service of the hub serves. Its implementation doesn't say whether it still sends to
-// a target. So a target has gone when no EndpointSlice of the Service has it ready, read from the API server itself, and its
-// connections have had their time since. Whose slice it is doesn't matter for that: the implementation sends to all alike.
+// targetObserver derives the state of targets from EndpointSlices. A Service does not report open
+// connections, so a target counts as drained once it has not been ready in any slice for the drain
+// timeout. The slices are read from the API server. They include those of other controllers,
+// because the Service routes to all of them.
 type endpoints struct {
-	of types.NamespacedName
-	// service that it is, by name.
+	of      types.NamespacedName
 	service string
-	// settle is how long connections have.
-	settle time.Duration
-	now    func() time.Time
-	list   func(context.Context) ([]discoveryv1.EndpointSlice, error)
+	settle  time.Duration
+	now     func() time.Time
+	list    func(context.Context) ([]discoveryv1.EndpointSlice, error)
 
 	slices []discoveryv1.EndpointSlice
 	read   bool
@@ -49,7 +48,8 @@ func (s *Services) Targets(req backend.TargetRequest) backend.TargetObserver {
 	return e
 }
 
-// settle is how long connections of a member that leaves have: as long as proxies would leave them, or where those never cut, maxWait.
+// effectiveDrainTimeout returns the drain timeout of l, or the Machine hooks' maxWait if the
+// timeout is unlimited.
 func settle(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) time.Duration {
 	if d := translate.DrainTimeout(l, class); d > 0 {
 		return d
@@ -80,13 +80,12 @@ func (e *endpoints) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entere
 	return func(at int) lifecycle.Sight { return out[at] }, nil
 }
 
-// leaves is what is seen of a target that drains.
 func (e *endpoints) leaves(t *v1alpha1.Target, entry *backend.TargetEntry) lifecycle.Sight {
 	s := lifecycle.Sight{By: "Service " + e.service}
 	_, ready := e.find(t, func(*discoveryv1.EndpointSlice) bool { return true })
 	if ready != "" {
 		entry.IdleSince = time.Time{}
-		s.Waits = fmt.Sprintf("EndpointSlice %s has it ready", ready)
+		s.Waits = fmt.Sprintf("the target is still ready in EndpointSlice %s", ready)
 		return s
 	}
 	if entry.IdleSince.IsZero() {
@@ -101,11 +100,12 @@ func (e *endpoints) leaves(t *v1alpha1.Target, entry *backend.TargetEntry) lifec
 	if e.next == 0 || left < e.next {
 		e.next = left
 	}
-	s.Waits = fmt.Sprintf("no EndpointSlice has it ready any more, and its connections have until %s to end", since.Add(e.settle).UTC().Format(time.RFC3339))
+	s.Waits = fmt.Sprintf("the target gets no new connections, and existing ones have until %s to finish", since.Add(e.settle).UTC().Format(time.RFC3339))
 	return s
 }
 
-// serves is what is seen of a target that takes new connections, where it is ready.
+// observeServing reports a target as healthy if it is ready in one of the LoadBalancer's own
+// EndpointSlices.
 func (e *endpoints) serves(g *v1alpha1.TargetGroup, t *v1alpha1.Target) lifecycle.Sight {
 	s := lifecycle.Sight{By: "Service " + e.service, Live: 1}
 	listed, ready := e.find(t, func(s *discoveryv1.EndpointSlice) bool { return LoadBalancerOf(s) == e.of.Name })
@@ -114,19 +114,20 @@ func (e *endpoints) serves(g *v1alpha1.TargetGroup, t *v1alpha1.Target) lifecycl
 		s.Healthy = 1
 		return s
 	case listed == "":
-		s.Why = "no EndpointSlice lists it; an EndpointSlice holds addresses only"
+		s.Why = "no EndpointSlice lists the target; only targets with an IP address are supported"
 	case t.Ready != nil && !*t.Ready && g.Labels[v1alpha1.LabelGeneratedFrom] == string(lifecycle.Nodes):
-		s.Why = "its Node isn't ready"
+		s.Why = "the Node is not ready"
 	case t.Ready != nil && !*t.Ready:
-		s.Why = "its Cluster says that it isn't ready: see the conditions APIServerPodHealthy and NodeReady of its Machine"
+		s.Why = "the Machine is not ready; see the conditions APIServerPodHealthy and NodeReady"
 	default:
-		s.Why = fmt.Sprintf("EndpointSlice %s doesn't have it ready", listed)
+		s.Why = fmt.Sprintf("the target is not ready in EndpointSlice %s", listed)
 	}
 	s.Unhealthy = 1
 	return s
 }
 
-// find names the first of some EndpointSlices that lists a target, and the first that has it ready; "": none.
+// find returns the name of the first matching EndpointSlice that lists t, and of the first in which
+// t is ready. Either may be empty.
 func (e *endpoints) find(t *v1alpha1.Target, which func(*discoveryv1.EndpointSlice) bool) (listed, ready string) {
 	var own []netip.Addr
 	for _, a := range t.Addresses {
@@ -149,7 +150,7 @@ func (e *endpoints) find(t *v1alpha1.Target, which func(*discoveryv1.EndpointSli
 			if listed == "" {
 				listed = s.Name
 			}
-			if r := x.Conditions.Ready; ready == "" && (r == nil || *r) { // unset counts as ready
+			if r := x.Conditions.Ready; ready == "" && (r == nil || *r) { // A nil condition means ready.
 				ready = s.Name
 			}
 		}

@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// A target is active where its own EndpointSlice has it ready.
 func TestAServicesTargetsServeByItsOwnEndpointSlices(t *testing.T) {
 	yes, no := true, false
 	slice := func(owner string, ready *bool) discoveryv1.EndpointSlice {
@@ -29,11 +28,11 @@ func TestAServicesTargetsServeByItsOwnEndpointSlices(t *testing.T) {
 		why     string
 	}{
 		"ready":              {slices: []discoveryv1.EndpointSlice{slice("api", &yes)}, healthy: 1},
-		"listed nowhere":     {why: "no EndpointSlice lists it"},
-		"by somebody else":   {slices: []discoveryv1.EndpointSlice{slice("", &yes)}, why: "no EndpointSlice lists it"},
-		"its Cluster says":   {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, ready: &no, why: "see the conditions"},
-		"nobody says":        {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, why: "EndpointSlice s"},
-		"all are used, open": {slices: []discoveryv1.EndpointSlice{slice("api", &yes)}, ready: &no, healthy: 1},
+		"listed nowhere":     {why: "no EndpointSlice lists the target"},
+		"unrelated slice":    {slices: []discoveryv1.EndpointSlice{slice("", &yes)}, why: "no EndpointSlice lists the target"},
+		"Machine not ready":  {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, ready: &no, why: "see the conditions"},
+		"endpoint not ready": {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, why: "EndpointSlice s"},
+		"fail open":          {slices: []discoveryv1.EndpointSlice{slice("api", &yes)}, ready: &no, healthy: 1},
 	} {
 		e := &endpoints{of: types.NamespacedName{Namespace: "ns", Name: "api"}, service: "api", slices: c.slices}
 		s := e.serves(&v1alpha1.TargetGroup{}, &v1alpha1.Target{Addresses: []string{"10.0.0.1"}, Ready: c.ready})
@@ -43,7 +42,6 @@ func TestAServicesTargetsServeByItsOwnEndpointSlices(t *testing.T) {
 	}
 }
 
-// Connections have the LoadBalancer's time, else the class's, else five minutes; where they are never cut, maxWait.
 func TestConnectionsHaveTheirTime(t *testing.T) {
 	d := func(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }
 	for _, c := range []struct {

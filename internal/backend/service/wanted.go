@@ -14,21 +14,21 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// Wanted is all that a LoadBalancer's Service and slices are made from.
+// Desired holds the inputs for a LoadBalancer's Service and EndpointSlices.
 type Wanted struct {
 	LoadBalancer *clusterv1.LoadBalancer
 	Class        *v1alpha1.LoadBalancerClass
-	// Tenant of the namespace; nil: the hub operator's.
+	// Tenant is nil if the namespace does not belong to a Tenant.
 	Tenant *v1alpha1.Tenant
-	// Admission is what the Tenant's quota leaves out of the namespace.
+	// Admission identifies the targets that exceed the Tenant's quota.
 	Admission translate.Admission
-	// Problems are build.Validate's.
+	// Problems is the result of translate.Validate.
 	Problems []lb.Problem
-	// Groups are the TargetGroups that it selects; nobody changes them.
+	// Groups are the selected TargetGroups. They must not be modified.
 	Groups []v1alpha1.TargetGroup
 }
 
-// ports are those that nothing refuses.
+// ports returns the ports that passed validation.
 func (w *Wanted) ports() []clusterv1.Port {
 	return slices.DeleteFunc(slices.Clone(translate.Ports(w.LoadBalancer)), func(p clusterv1.Port) bool {
 		_, refused := translate.Refusal(w.Problems, p)
@@ -36,8 +36,8 @@ func (w *Wanted) ports() []clusterv1.Port {
 	})
 }
 
-// into makes a Service what it has to be. What others set there stays: node ports, cluster addresses, the
-// implementation's finalizers and annotations. It returns a copy.
+// applyTo returns a copy of the Service with the desired state applied. It preserves fields that
+// other controllers set, such as node ports, cluster IPs, finalizers and annotations.
 func (w *Wanted) into(have *corev1.Service) *corev1.Service {
 	s, class := have.DeepCopy(), w.Class.Spec.Service
 	s.Namespace, s.Name = w.LoadBalancer.Namespace, NameOf(w.LoadBalancer.Name)
@@ -72,7 +72,8 @@ func (w *Wanted) into(have *corev1.Service) *corev1.Service {
 	return s
 }
 
-// keys sets labels and annotations. Ours win over the class's, and those that the class no longer has go.
+// setMetadata copies the class's labels and annotations to s, and removes those that the class no
+// longer has. The class cannot override Fairlead's own keys.
 func (w *Wanted) keys(s *corev1.Service) {
 	if s.Labels == nil {
 		s.Labels = map[string]string{}
@@ -120,7 +121,8 @@ func (w *Wanted) affinity(s *corev1.Service) {
 	s.Spec.SessionAffinityConfig = &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: &seconds}}
 }
 
-// families are asked for as the LoadBalancer does: of one family unless it says otherwise, of two without a policy both.
+// setIPFamilies copies the LoadBalancer's IP families to s. The policy defaults to RequireDualStack
+// for two families and to SingleStack otherwise.
 func (w *Wanted) families(s *corev1.Service) {
 	spec := &w.LoadBalancer.Spec
 	policy := corev1.IPFamilyPolicy(spec.IPFamilyPolicy)
@@ -132,7 +134,7 @@ func (w *Wanted) families(s *corev1.Service) {
 	}
 	s.Spec.IPFamilyPolicy = &policy
 	if len(spec.IPFamilies) == 0 {
-		return // the hub's own choice
+		return // The API server chooses the families.
 	}
 	var families []corev1.IPFamily
 	for _, f := range spec.IPFamilies {
@@ -142,12 +144,11 @@ func (w *Wanted) families(s *corev1.Service) {
 	case policy == corev1.IPFamilyPolicySingleStack:
 		families = families[:1]
 	case len(families) < len(s.Spec.IPFamilies) && families[0] == s.Spec.IPFamilies[0]:
-		return // the hub has added the other
+		return // Keep the second family that the API server added.
 	}
 	s.Spec.IPFamilies = families
 }
 
-// targetPort is the port's on the targets.
 func targetPort(p clusterv1.Port) int32 {
 	if p.TargetPort != 0 {
 		return p.TargetPort

@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// wanted is a LoadBalancer of two ports over these groups.
+// newDesired returns the inputs for a LoadBalancer with two ports that selects groups.
 func wanted(groups ...v1alpha1.TargetGroup) Wanted {
 	w := Wanted{
 		LoadBalancer: &clusterv1.LoadBalancer{
@@ -64,16 +64,17 @@ func TestTheServiceOfALoadBalancer(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	if p := s.Spec.Ports; p[0].Name != "http" || p[0].TargetPort.IntValue() != 30080 || p[1].Name != "port-udp-53" || p[1].TargetPort.IntValue() != 53 {
-		t.Errorf("ports %+v", p)
+		t.Errorf("unexpected ports %+v", p)
 	}
 	if o := metav1.GetControllerOf(s); o == nil || o.UID != "lb-1" || o.BlockOwnerDeletion != nil {
-		t.Errorf("owner %+v", o)
+		t.Errorf("unexpected owner %+v", o)
 	}
 	if again := w.into(s); !equality.Semantic.DeepEqual(again, s) {
-		t.Errorf("it differs from itself: %+v, %+v", s, again)
+		t.Errorf("applyTo is not idempotent: first %+v, then %+v", s, again)
 	}
 
-	// What others set stays, what the class no longer has goes, what they took comes back.
+	// An update preserves other controllers' fields, removes keys that the class dropped, and
+	// restores Fairlead's label.
 	s.Spec.Ports[0].NodePort, s.Spec.ClusterIP, s.Finalizers = 31000, "10.96.0.7", []string{"theirs"}
 	s.Annotations["theirs"], s.Spec.Selector = "x", map[string]string{"app": "theirs"}
 	delete(s.Labels, v1alpha1.LabelFor)
@@ -95,7 +96,7 @@ func TestFieldsOfALoadBalancer(t *testing.T) {
 	}{
 		"plain":    {nil, "None 0 [] SingleStack []"},
 		"affinity": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) { s.SessionAffinity = "ClientIP" }, "ClientIP 10800 [] SingleStack []"},
-		"for minutes": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) {
+		"affinity timeout": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) {
 			s.SessionAffinity, s.SessionAffinityTimeout = "ClientIP", &minute
 		}, "ClientIP 60 [] SingleStack []"},
 		"sources": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) { s.SourceRanges = []string{"10.0.0.0/8"} }, "None 0 [10.0.0.0/8] SingleStack []"},
@@ -105,7 +106,7 @@ func TestFieldsOfALoadBalancer(t *testing.T) {
 		"prefers": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) {
 			s.IPFamilies, s.IPFamilyPolicy = []clusterv1.IPFamily{"IPv6"}, "PreferDualStack"
 		}, "None 0 [] PreferDualStack [IPv6]"},
-		"single of two": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) {
+		"SingleStack with two families": {func(s *clusterv1.LoadBalancerSpec, _ *v1alpha1.ClassService) {
 			s.IPFamilies, s.IPFamilyPolicy = []clusterv1.IPFamily{"IPv6", "IPv4"}, "SingleStack"
 		}, "None 0 [] SingleStack [IPv6]"},
 	} {
@@ -125,7 +126,8 @@ func TestFieldsOfALoadBalancer(t *testing.T) {
 	}
 }
 
-// endpointsOf says what the slices of a dual stack Service have, a slice each, as "group family: address ready,serving,terminating …".
+// endpointsOf formats the EndpointSlices of a dual-stack Service. Each address is followed by three
+// digits for its ready, serving and terminating conditions.
 func endpointsOf(w Wanted) (string, *diag.Problem) {
 	s := w.into(&corev1.Service{})
 	s.UID, s.Spec.IPFamilies = "s-1", []corev1.IPFamily{"IPv4", "IPv6"}
@@ -154,7 +156,6 @@ func bit(b *bool) int {
 	return 0
 }
 
-// TestEndpoints reads as: of these groups, these endpoints with ready, serving and terminating.
 func TestEndpoints(t *testing.T) {
 	six := func(t *v1alpha1.Target) { t.Addresses = append(t.Addresses, "fd00::1") }
 	closed := func(w *Wanted) { no := false; w.LoadBalancer.Spec.FailOpen = &no }
@@ -165,17 +166,17 @@ func TestEndpoints(t *testing.T) {
 		want   string
 		lack   string
 	}{
-		"none":               {want: "", lack: clusterv1.ReasonNoActiveTargets},
-		"plain":              {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.2", six), target("10.0.0.1"))}, want: "IPv4 10.0.0.1/110 10.0.0.2/110; IPv6 fd00::1/110"},
-		"unready":            {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", unready, six), target("10.0.0.2"), target("fd00::2"))}, want: "IPv4 10.0.0.1/000 10.0.0.2/110; IPv6 fd00::1/000 fd00::2/110"},
-		"draining":           {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", draining), target("10.0.0.2", six), target("10.0.0.3", draining, unready))}, want: "IPv4 10.0.0.1/011 10.0.0.2/110 10.0.0.3/001; IPv6 fd00::1/110"},
-		"weight 0":           {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", weightless), target("10.0.0.2", six))}, want: "IPv4 10.0.0.1/010 10.0.0.2/110; IPv6 fd00::1/110"},
-		"all unready":        {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", unready, six)), group("b", target("10.0.0.2", unready, draining))}, want: "IPv4 10.0.0.1/110; IPv4 10.0.0.2/001; IPv6 fd00::1/110"},
-		"closed":             {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", unready, six))}, change: closed, want: "IPv4 10.0.0.1/000; IPv6 fd00::1/000", lack: clusterv1.ReasonNoActiveTargets},
-		"all draining":       {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", draining, six))}, want: "IPv4 10.0.0.1/011; IPv6 fd00::1/011", lack: clusterv1.ReasonNoActiveTargets},
-		"in two groups":      {groups: []v1alpha1.TargetGroup{group("b", target("10.0.0.1", six)), group("a", target("10.0.0.1", draining))}, want: "IPv4 10.0.0.1/110; IPv6 fd00::1/110"},
-		"zones":              {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", six, zone("eu-1a")), target("10.0.0.2", zone("not a label")))}, change: near, want: "IPv4 10.0.0.1@eu-1a/110 10.0.0.2/110; IPv6 fd00::1@eu-1a/110"},
-		"named, and its own": {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", six), target("lb.example.com"), target("127.0.0.1"))}, want: "IPv4 10.0.0.1/110; IPv6 fd00::1/110", lack: clusterv1.ReasonNotSupported},
+		"none":                   {want: "", lack: clusterv1.ReasonNoActiveTargets},
+		"plain":                  {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.2", six), target("10.0.0.1"))}, want: "IPv4 10.0.0.1/110 10.0.0.2/110; IPv6 fd00::1/110"},
+		"unready":                {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", unready, six), target("10.0.0.2"), target("fd00::2"))}, want: "IPv4 10.0.0.1/000 10.0.0.2/110; IPv6 fd00::1/000 fd00::2/110"},
+		"draining":               {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", draining), target("10.0.0.2", six), target("10.0.0.3", draining, unready))}, want: "IPv4 10.0.0.1/011 10.0.0.2/110 10.0.0.3/001; IPv6 fd00::1/110"},
+		"weight 0":               {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", weightless), target("10.0.0.2", six))}, want: "IPv4 10.0.0.1/010 10.0.0.2/110; IPv6 fd00::1/110"},
+		"all unready":            {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", unready, six)), group("b", target("10.0.0.2", unready, draining))}, want: "IPv4 10.0.0.1/110; IPv4 10.0.0.2/001; IPv6 fd00::1/110"},
+		"closed":                 {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", unready, six))}, change: closed, want: "IPv4 10.0.0.1/000; IPv6 fd00::1/000", lack: clusterv1.ReasonNoActiveTargets},
+		"all draining":           {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", draining, six))}, want: "IPv4 10.0.0.1/011; IPv6 fd00::1/011", lack: clusterv1.ReasonNoActiveTargets},
+		"in two groups":          {groups: []v1alpha1.TargetGroup{group("b", target("10.0.0.1", six)), group("a", target("10.0.0.1", draining))}, want: "IPv4 10.0.0.1/110; IPv6 fd00::1/110"},
+		"zones":                  {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", six, zone("eu-1a")), target("10.0.0.2", zone("not a label")))}, change: near, want: "IPv4 10.0.0.1@eu-1a/110 10.0.0.2/110; IPv6 fd00::1@eu-1a/110"},
+		"host name and loopback": {groups: []v1alpha1.TargetGroup{group("a", target("10.0.0.1", six), target("lb.example.com"), target("127.0.0.1"))}, want: "IPv4 10.0.0.1/110; IPv6 fd00::1/110", lack: clusterv1.ReasonNotSupported},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := wanted(c.groups...)
@@ -187,21 +188,19 @@ func TestEndpoints(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 			if lack == nil && c.lack != "" || lack != nil && lack.Reason != c.lack {
-				t.Errorf("lacks %+v, want %q", lack, c.lack)
+				t.Errorf("got problem %+v, want reason %q", lack, c.lack)
 			}
 		})
 	}
 }
 
-// TestWhyNoTargetIsLeftIsSaid: where all targets are left out, a tenant reads for what reason.
 func TestWhyNoTargetIsLeftIsSaid(t *testing.T) {
 	_, lack := endpointsOf(wanted(group("nodes-0", target("127.0.0.1"))))
 	if lack == nil || lack.Reason != clusterv1.ReasonNoActiveTargets || !strings.Contains(lack.Message, "TargetGroup nodes-0: 127.0.0.1 of target") {
-		t.Errorf("lacks %+v", lack)
+		t.Errorf("got problem %+v, want NoActiveTargets with the rejected address", lack)
 	}
 }
 
-// TestAnEndpointStaysInItsSlice: of two hundred targets in two groups, one more and one less touch one slice each.
 func TestAnEndpointStaysInItsSlice(t *testing.T) {
 	var groups []v1alpha1.TargetGroup
 	for g := range 2 {
@@ -235,7 +234,7 @@ func TestAnEndpointStaysInItsSlice(t *testing.T) {
 		}
 	}
 	if len(before) != 2 || len(after) != 2 || changed != 1 {
-		t.Errorf("%d slices, then %d, of which %d changed", len(before), len(after), changed)
+		t.Errorf("got %d slices before, %d after and %d changed, want 2, 2 and 1", len(before), len(after), changed)
 	}
 }
 
@@ -243,7 +242,7 @@ func TestNames(t *testing.T) {
 	for in, same := range map[string]bool{"web": true, "9web": false, "a.b": false, strings.Repeat("x", 63): true} {
 		got := NameOf(in)
 		if (got == in) != same || len(validation.IsDNS1035Label(got)) > 0 {
-			t.Errorf("%s becomes %s", in, got)
+			t.Errorf("NameOf(%s) returned unexpected name %s", in, got)
 		}
 	}
 }
@@ -266,7 +265,7 @@ func TestWhatAServiceSays(t *testing.T) {
 		s.Status.LoadBalancer.Ingress = append(s.Status.LoadBalancer.Ingress, corev1.LoadBalancerIngress{IP: "203.0.113.9"})
 	}
 	if n := len(read(s).Addresses); n != maxAddresses {
-		t.Errorf("%d addresses", n)
+		t.Errorf("got %d addresses, want %d", n, maxAddresses)
 	}
 	s.Spec.Type = "ClusterIP"
 	if got := fmt.Sprint(read(s).Addresses); got != "[{IP 10.96.0.1 IPv4 }]" {
@@ -274,13 +273,13 @@ func TestWhatAServiceSays(t *testing.T) {
 	}
 }
 
-// A cloud's controller reads labels and annotations of Services: whoever writes LoadBalancers has no say in those.
+// Cloud controllers act on Service labels and annotations, so tenants must not be able to set them.
 func TestNoMetadataOfALoadBalancerReachesItsService(t *testing.T) {
 	w := wanted()
 	plain := w.into(&corev1.Service{})
 	w.LoadBalancer.Labels = map[string]string{"l": "theirs", "team": "theirs"}
 	w.LoadBalancer.Annotations = map[string]string{"a": "theirs", "service.beta.kubernetes.io/aws-load-balancer-scheme": "internet-facing"}
 	if s := w.into(&corev1.Service{}); !equality.Semantic.DeepEqual(s, plain) {
-		t.Errorf("labels %v, annotations %v", s.Labels, s.Annotations)
+		t.Errorf("LoadBalancer metadata reached the Service: labels %v, annotations %v", s.Labels, s.Annotations)
 	}
 }

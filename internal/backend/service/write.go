@@ -13,15 +13,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// refusedBy is a refusal of the API server, which says what to do; every other error is for another try.
+// classifyError converts an Invalid or Forbidden error to a blocker for the status. It returns
+// other errors so that they are retried.
 func refusedBy(err error, doing string, o client.Object) (*trouble, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return &trouble{reason: clusterv1.ReasonServiceRefused, again: later, message: fmt.Sprintf("%s %s/%s in the hub was refused: %v", doing, o.GetNamespace(), o.GetName(), err)}, nil
+		return &trouble{reason: clusterv1.ReasonServiceRefused, again: later, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", doing, o.GetNamespace(), o.GetName(), err)}, nil
 	}
 	return nil, fmt.Errorf("%s %T %s/%s: %w", doing, o, o.GetNamespace(), o.GetName(), err)
 }
 
-// slicesOf are those that were made for a Service of that name.
+// slicesOf returns the EndpointSlices that Fairlead manages for a Service, by name.
 func (s *Services) slicesOf(ctx context.Context, of *corev1.Service) (map[string]*discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
 	if err := s.Client.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingFields{SlicesByService: of.Name}); err != nil {
@@ -36,7 +37,7 @@ func (s *Services) slicesOf(ctx context.Context, of *corev1.Service) (map[string
 	return out, nil
 }
 
-// prune deletes a Service's slices but those that are kept.
+// prune deletes the Service's EndpointSlices, except those in keep.
 func (s *Services) prune(ctx context.Context, of *corev1.Service, keep []*discoveryv1.EndpointSlice) error {
 	have, err := s.slicesOf(ctx, of)
 	if err != nil {
@@ -53,7 +54,7 @@ func (s *Services) prune(ctx context.Context, of *corev1.Service, keep []*discov
 	return nil
 }
 
-// remove deletes just this object; one that is gone is no error.
+// remove deletes o with a UID precondition and ignores NotFound errors.
 func (s *Services) remove(ctx context.Context, o client.Object) error {
 	uid := o.GetUID()
 	if err := s.Client.Delete(ctx, o, client.Preconditions{UID: &uid}); client.IgnoreNotFound(err) != nil {
@@ -62,7 +63,7 @@ func (s *Services) remove(ctx context.Context, o client.Object) error {
 	return nil
 }
 
-// write makes the Service's slices be those that are wanted, and no others.
+// syncSlices creates, updates and deletes the Service's EndpointSlices to match the desired ones.
 func (s *Services) write(ctx context.Context, of *corev1.Service, wanted []*discoveryv1.EndpointSlice) (*trouble, error) {
 	have, err := s.slicesOf(ctx, of)
 	if err != nil {
@@ -72,10 +73,10 @@ func (s *Services) write(ctx context.Context, of *corev1.Service, wanted []*disc
 		old, ok := have[want.Name]
 		if !ok {
 			if err := s.Client.Create(ctx, want, client.FieldOwner(kube.FieldManager)); err != nil {
-				if apierrors.IsAlreadyExists(err) { // the cache lags
+				if apierrors.IsAlreadyExists(err) { // The cache is stale.
 					return nil, apierrors.NewConflict(discoveryv1.Resource("endpointslices"), want.Name, err)
 				}
-				return refusedBy(err, "making", want)
+				return refusedBy(err, "creating", want)
 			}
 			continue
 		}
@@ -85,7 +86,7 @@ func (s *Services) write(ctx context.Context, of *corev1.Service, wanted []*disc
 			continue
 		}
 		if err := s.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
-			return refusedBy(err, "changing", next)
+			return refusedBy(err, "updating", next)
 		}
 	}
 	return nil, s.prune(ctx, of, wanted)

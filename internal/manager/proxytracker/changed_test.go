@@ -9,7 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// What a Lease repeated before the hub changed means nothing in the changed one, neither while the proxy is frozen nor later.
+// Resource versions in a Lease from before a hub restore are meaningless, even after the proxy has
+// resynchronized.
 func TestALeaseFromBeforeTheHubChangedIsNotBelieved(t *testing.T) {
 	f := newFleet(nil)
 	px := proxyAt("", "5")
@@ -26,7 +27,7 @@ func TestALeaseFromBeforeTheHubChangedIsNotBelieved(t *testing.T) {
 	changed.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}}
 	f.SetProxy(changed)
 	if p := one(t, f); len(p.Through) != 0 || !p.Frozen() || p.HubChanged != v1alpha1.ReasonHubRestored || p.Epoch != 2 {
-		t.Errorf("frozen: %+v", p)
+		t.Errorf("got %+v, want a frozen proxy without applied versions", p)
 	}
 	if trouble := f.Trouble(); len(trouble.Frozen) != 1 || !strings.Contains(ack.FrozenText(trouble.Frozen), px.Name) {
 		t.Errorf("%+v", trouble)
@@ -35,6 +36,6 @@ func TestALeaseFromBeforeTheHubChangedIsNotBelieved(t *testing.T) {
 	back.Status.Seq, back.Status.AppliedResourceVersions[ack.Addresses], back.Status.Conditions[0].Status = 6, "7", metav1.ConditionFalse
 	f.SetProxy(back)
 	if p := one(t, f); p.Through[ack.Addresses] != 7 || p.Frozen() || !f.Trouble().None() {
-		t.Errorf("back: %+v", p)
+		t.Errorf("got %+v, want a resynchronized proxy at version 7", p)
 	}
 }

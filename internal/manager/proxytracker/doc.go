@@ -1,13 +1,9 @@
-// Package proxytracker turns Proxies, their Leases and their ProxyReports into what is
-// known of each proxy (proof.Proxy), pool by pool, and says what changed since.
+// Package proxytracker combines each Proxy, its Lease and its ProxyReports into an immutable
+// ack.Proxy, and notifies subscribers of changes.
 //
-//	Proxy, Lease (informers) ─┐
-//	ProxyReport (reflector) ──┴▶ Fleet ─▶ Pool(name): views, shared and immutable
-//	                               └────▶ Change: pools, LoadBalancers, TargetGroups concerned
+// It watches ProxyReports with its own reflector instead of an informer, because it must know the
+// resource version up to which it has received all reports.
 //
-// ProxyReports come through a reflector of our own, because a view needs to
-// know up to which resource version its reports are complete.
-//
-// A Fleet runs in standby managers as well, so that a new leader has seen
-// renewals already. It writes nothing.
+// The Tracker never writes to the API server. It also runs in standby managers, so that a new
+// leader has already seen the proxies renew their Leases.
 package proxytracker

@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Change says whose views differ from what they were. LoadBalancers and
-// TargetGroups are named where a proxy's exceptions about them changed.
+// Change lists the proxy pools in which a proxy changed, and the LoadBalancers and TargetGroups
+// whose ProxyReport entries changed.
 type Change struct {
 	Pools         map[string]struct{}
 	LoadBalancers map[types.NamespacedName]struct{}
@@ -29,46 +29,47 @@ func newChange() Change {
 
 func (c *Change) empty() bool { return len(c.Pools)+len(c.LoadBalancers)+len(c.TargetGroups) == 0 }
 
-// Options of a Fleet.
+// Options configures a Tracker.
 type Options struct {
 	Logger *slog.Logger
 	// Now is a monotonic clock.
 	Now func() time.Time
-	// LeaseTimeout overrides proof.Silence if it is not zero.
+	// LeaseTimeout overrides the default proxy Lease timeout if it is not zero.
 	LeaseTimeout time.Duration
-	// Lease reads a proxy's Lease from the API server itself, before the proxy is taken for silent.
+	// Lease reads a proxy's Lease from the API server, to confirm that it has expired.
 	Lease func(ctx context.Context, name string) (*coordinationv1.Lease, error)
-	// WentBack hears of a list of ProxyReports that is older than what was known: the hub is an older copy. nil: nobody does.
+	// OnRollback, if set, is called when the resource version of the ProxyReport list decreases,
+	// which means that the hub was restored from a backup.
 	WentBack func(what, before, now string)
 }
 
-// Fleet is safe for concurrent use.
+// Tracker holds the current state of all proxies. It is safe for concurrent use.
 type Fleet struct {
 	log   *slog.Logger
 	now   func() time.Time
 	lease func(ctx context.Context, name string) (*coordinationv1.Lease, error)
-	// wentBack is never nil.
+	// onRollback is never nil.
 	wentBack func(what, before, now string)
 
 	mu       sync.Mutex
 	proxies  map[string]*v1alpha1.Proxy
 	leases   map[string]ack.Lease
-	silent   map[string]bool // Leases that were live and aren't
+	silent   map[string]bool // The names of expired Leases.
 	liveness *ack.Liveness
-	reports  map[string]map[string]*v1alpha1.ProxyReport // by proxy, then namespace
+	reports  map[string]map[string]*v1alpha1.ProxyReport // Keyed by proxy, then namespace.
 	reached  ack.Version
-	views    map[string][]*ack.Proxy // by pool; a pool that is missing is built when asked for
-	trouble  *ack.Trouble            // nil: built when asked for
+	views    map[string][]*ack.Proxy // Keyed by pool and built on demand.
+	trouble  *ack.Trouble            // Built on demand.
 	change   Change
 	subs     []func(Change)
 
 	wake    chan struct{}
 	rearm   chan struct{}
-	reading chan struct{} // closed once the first list of reports is in
+	reading chan struct{} // Closed after the initial list of ProxyReports.
 	once    sync.Once
 }
 
-// New returns a Fleet that knows nothing.
+// New returns an empty Tracker.
 func New(o Options) *Fleet {
 	if o.WentBack == nil {
 		o.WentBack = func(string, string, string) {}
@@ -83,7 +84,8 @@ func New(o Options) *Fleet {
 	}
 }
 
-// Subscribe calls f with each change, one at a time. It must be called before Start.
+// Subscribe registers fn to be called for each change, never concurrently. It must be called before
+// the Runner starts.
 func (f *Fleet) Subscribe(fn func(Change)) { f.subs = append(f.subs, fn) }
 
 // Pool returns the proxies of a pool sorted by name. The slice is shared.
@@ -127,7 +129,8 @@ func (f *Fleet) all() []*ack.Proxy {
 	return out
 }
 
-// Trouble is why nothing may be granted or freed by the ledger alone. It is shared.
+// OutOfSync returns the proxies that may serve addresses of which the hub has no record, which
+// makes allocating and releasing unsafe. The result must not be modified.
 func (f *Fleet) Trouble() *ack.Trouble {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -138,14 +141,15 @@ func (f *Fleet) Trouble() *ack.Trouble {
 	return f.trouble
 }
 
-// LastSeen is when a proxy's Lease was last seen renewed; the zero time: never.
+// LastSeen returns when the Tracker last saw a proxy renew its Lease, or the zero time if it never
+// has.
 func (f *Fleet) LastSeen(proxy string) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.liveness.LastSeen(proxy)
 }
 
-// view joins what is known of one proxy; f.mu is held.
+// view combines a Proxy with its Lease and reports. The caller must hold f.mu.
 func (f *Fleet) view(p *v1alpha1.Proxy) *ack.Proxy {
 	written, err := ack.ParseVersion(p.Status.Reports)
 	return ack.NewProxy(p, ack.Observation{
@@ -157,7 +161,7 @@ func (f *Fleet) view(p *v1alpha1.Proxy) *ack.Proxy {
 	})
 }
 
-// touch notes that a pool's views changed; f.mu is held.
+// invalidate drops a pool's cached views and schedules a notification. The caller must hold f.mu.
 func (f *Fleet) touch(pool string) {
 	delete(f.views, pool)
 	f.trouble = nil
@@ -172,7 +176,7 @@ func (f *Fleet) notify() {
 	}
 }
 
-// SetProxy notes a Proxy.
+// SetProxy adds or updates a Proxy.
 func (f *Fleet) SetProxy(p *v1alpha1.Proxy) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -187,7 +191,8 @@ func (f *Fleet) SetProxy(p *v1alpha1.Proxy) {
 	f.touch(p.Spec.Pool)
 }
 
-// recount notes whom a proxy's reports concern: they begin or end to count; f.mu is held.
+// markReportedChanged marks every object in a proxy's reports as changed, for when the reports
+// become valid or invalid. The caller must hold f.mu.
 func (f *Fleet) recount(proxy string) {
 	for namespace, r := range f.reports[proxy] {
 		for _, x := range slices.Concat(r.Refused, r.ServedWithout) {
@@ -199,7 +204,7 @@ func (f *Fleet) recount(proxy string) {
 	}
 }
 
-// DeleteProxy forgets a Proxy.
+// DeleteProxy removes a Proxy.
 func (f *Fleet) DeleteProxy(p *v1alpha1.Proxy) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -210,7 +215,7 @@ func (f *Fleet) DeleteProxy(p *v1alpha1.Proxy) {
 	}
 }
 
-// ListLease notes a proxy's Lease of the first list: nobody saw it renewed yet.
+// AddInitialLease adds a Lease from the informer's initial list, which does not count as a renewal.
 func (f *Fleet) ListLease(l *coordinationv1.Lease) {
 	f.mu.Lock()
 	f.liveness.List(l.Name, renewal(l), f.now())
@@ -225,7 +230,7 @@ func renewal(l *coordinationv1.Lease) string {
 	return l.Spec.RenewTime.UTC().Format(time.RFC3339Nano)
 }
 
-// SetLease notes a proxy's Lease.
+// SetLease adds or updates a proxy's Lease.
 func (f *Fleet) SetLease(l *coordinationv1.Lease) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -252,7 +257,7 @@ func (f *Fleet) SetLease(l *coordinationv1.Lease) {
 	}
 }
 
-// DeleteLease forgets a proxy's Lease.
+// DeleteLease removes a proxy's Lease.
 func (f *Fleet) DeleteLease(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -43,12 +43,11 @@ func reportAt(version, boot string, refused ...string) *v1alpha1.ProxyReport {
 	return r
 }
 
-// one is the view of the only proxy.
 func one(t *testing.T, f *Fleet) *ack.Proxy {
 	t.Helper()
 	all := f.Pool("edge")
 	if len(all) != 1 {
-		t.Fatalf("%d proxies", len(all))
+		t.Fatalf("got %d proxies, want 1", len(all))
 	}
 	return all[0]
 }
@@ -67,19 +66,20 @@ func TestReportsAreCompleteUpToTheVersionDelivered(t *testing.T) {
 		{func() error { return store.Bookmark("19") }, false, 1},
 		{func() error { return store.Update(reportAt("20", "b")) }, true, 1},
 		{func() error { return store.Delete(reportAt("25", "b")) }, true, 0},
-		{func() error { return store.Add(reportAt("26", "older")) }, true, 0}, // of another boot: void
+		{func() error { return store.Add(reportAt("26", "older")) }, true, 0}, // A report from another instance is ignored.
 		{func() error { return store.Replace([]any{reportAt("30", "b")}, "31") }, true, 1},
 	} {
 		if err := step.do(); err != nil {
 			t.Fatal(err)
 		}
 		if p := one(t, f); p.Settled != step.settled || len(p.Reports) != step.reports {
-			t.Errorf("at %d: settled %v, %d reports", f.reached, p.Settled, len(p.Reports))
+			t.Errorf("at version %d: got current = %v and %d reports, want %v and %d", f.reached, p.Settled, len(p.Reports), step.settled, step.reports)
 		}
 	}
 }
 
-// Reports are believed up to a version. In an older copy of the hub that would be believed of what is to come.
+// After an undetected restore, the Tracker would assume that it has reports that are not written
+// yet.
 func TestAnOlderListOfReportsIsToldOf(t *testing.T) {
 	var told []string
 	f := New(Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now, WentBack: func(_, before, now string) { told = append(told, before+" "+now) }})
@@ -90,10 +90,10 @@ func TestAnOlderListOfReportsIsToldOf(t *testing.T) {
 		}
 	}
 	if len(told) > 0 {
-		t.Errorf("told %q", told)
+		t.Errorf("got rollbacks %q, want none", told)
 	}
 	if err := store.Replace(nil, "59"); err != nil || len(told) != 1 || told[0] != "100044 59" {
-		t.Errorf("told %q, error %v", told, err)
+		t.Errorf("got rollbacks %q, error %v, want one from 100044 to 59", told, err)
 	}
 }
 
@@ -124,9 +124,9 @@ func TestReportsOfABootConcernAgainWhenTheBootIsKnown(t *testing.T) {
 		do   func()
 		want int
 	}{
-		{"its report comes before it does", func() { f.SetProxy(proxyAt("", "5")) }, 1},
-		{"nothing new", func() { f.SetProxy(proxyAt("", "6")) }, 0},
-		{"another boot: the report is void", func() { f.SetProxy(next) }, 1},
+		{"report arrives before the Proxy", func() { f.SetProxy(proxyAt("", "5")) }, 1},
+		{"same instance", func() { f.SetProxy(proxyAt("", "6")) }, 0},
+		{"new instance invalidates the report", func() { f.SetProxy(next) }, 1},
 		{"gone", func() { f.DeleteProxy(next) }, 1},
 	} {
 		if err := (reportStore{f}).Add(reportAt("1", "b", "web")); err != nil {
@@ -143,7 +143,7 @@ func TestLeaseRepeatsHowFarItsBootHasCome(t *testing.T) {
 	f := newFleet(nil)
 	f.SetProxy(proxyAt("", "5"))
 	if one(t, f).Live {
-		t.Error("live without a lease")
+		t.Error("proxy is live without a Lease")
 	}
 	f.ListLease(leaseOf("b", `{"addresses":"9"}`, 1))
 	if p := one(t, f); !p.Live || p.Renewed || !p.Reported || p.Through[ack.Addresses] != 9 {
@@ -155,11 +155,11 @@ func TestLeaseRepeatsHowFarItsBootHasCome(t *testing.T) {
 	}
 	f.SetLease(leaseOf("c", `{"addresses":"99"}`, 3))
 	if p := one(t, f); p.Reported || p.Through[ack.Addresses] != 5 {
-		t.Errorf("another process renews: %+v", p)
+		t.Errorf("got %+v, want the versions in another instance's Lease to be ignored", p)
 	} else if !p.Passing {
-		t.Error("nobody waits for a proxy whose process changed")
+		t.Error("proxy is not marked as restarting")
 	} else if p.Renewed {
-		t.Error("heard of, and what its process says first isn't here")
+		t.Error("renewal counted before the new instance's status arrived")
 	}
 }
 
@@ -171,7 +171,7 @@ func TestAReportOfAnotherBootLeavesItsNamespaceUnproven(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p := one(t, f); len(p.Reports) != 0 || len(p.Held) != 1 || p.Held[0] != "prod" {
-		t.Errorf("reports %v, held %v", p.Reports, p.Held)
+		t.Errorf("got reports %v and unconfirmed namespaces %v, want none and [prod]", p.Reports, p.Held)
 	}
 }
 
@@ -184,22 +184,22 @@ func TestALeaseIsBelievedWithTheStatusThatBelongsToIt(t *testing.T) {
 	l.Annotations[v1alpha1.AnnotationSeq] = "4"
 	f.SetLease(l)
 	if p := one(t, f); p.Through[ack.Addresses] != 5 {
-		t.Errorf("through %d, and the status that names its reports isn't here", p.Through[ack.Addresses])
+		t.Errorf("got applied version %d before the matching status arrived, want 5", p.Through[ack.Addresses])
 	} else if !p.Live || p.Renewed || len(f.Trouble().Unseen) != 1 {
-		t.Errorf("%+v: the status that isn't here may say that the hub has changed", p)
+		t.Errorf("got %+v, want an unverified proxy until the matching status arrives", p)
 	}
 	next := px.DeepCopy()
 	next.Status.Seq = 4
 	f.SetProxy(next)
 	if p := one(t, f); p.Through[ack.Addresses] != 9 || !p.Renewed || !f.Trouble().None() {
-		t.Errorf("through %d with the status, renewed: %v", p.Through[ack.Addresses], p.Renewed)
+		t.Errorf("got applied version %d and renewed = %v, want 9 and true", p.Through[ack.Addresses], p.Renewed)
 	}
 }
 
 func TestSilentOnlyAfterALookAtTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var answer *coordinationv1.Lease
-		failure := errors.New("the hub is away")
+		failure := errors.New("hub unreachable")
 		looks := 0
 		f := newFleet(func(context.Context, string) (*coordinationv1.Lease, error) {
 			looks++
@@ -212,16 +212,16 @@ func TestSilentOnlyAfterALookAtTheLease(t *testing.T) {
 		go f.watchSilence(ctx)
 		after := func(d time.Duration, live bool, looked int) {
 			t.Helper()
-			time.Sleep(d) // the bubble's clock
+			time.Sleep(d) // This advances the synctest clock.
 			synctest.Wait()
 			if p := one(t, f); p.Live != live || looks != looked {
-				t.Errorf("live %v after %d looks, want %v after %d", p.Live, looks, live, looked)
+				t.Errorf("got live = %v after %d reads, want %v after %d", p.Live, looks, live, looked)
 			}
 		}
 		after(29*time.Second, true, 0)
-		after(2*time.Second, true, 1) // the lease can't be read: nobody could have been seen
+		after(2*time.Second, true, 1) // The read fails, so the proxy stays live.
 		failure, answer = nil, leaseOf("b", "", 2)
-		after(31*time.Second, true, 2) // it was renewed, the watch lags
+		after(31*time.Second, true, 2) // The read finds a renewal that the watch has not delivered.
 		after(31*time.Second, false, 3)
 		f.SetLease(leaseOf("b", "", 3))
 		after(0, true, 3)

@@ -9,7 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 )
 
-// Whatever a proxy's Lease says: the proxy counts as through no more than its status and a Lease that reads well say.
+// FuzzLease checks that only a valid Lease can raise the applied resource versions in a proxy's
+// status, and that no Lease can lower them.
 func FuzzLease(f *testing.F) {
 	for _, s := range [][3]string{
 		{"b", `{"addresses":"9"}`, ""}, {"b", `{"addresses":"9"}`, "7"}, {"b", `{"addresses":"9"}`, "8"}, {"b", `{"addresses":"9"}`, "x"}, {"c", `{"addresses":"9"}`, "7"},
@@ -34,7 +35,7 @@ func FuzzLease(f *testing.F) {
 			most = most.Max(ack.ParseVector(said))
 		}
 		if !most.Reaches(got) || !got.Reaches(ack.Vector{ack.Addresses: 5}) {
-			t.Fatalf("through %+v, at most %+v", got, most)
+			t.Fatalf("got applied versions %+v, want between those of the status and %+v", got, most)
 		}
 	})
 }

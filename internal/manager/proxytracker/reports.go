@@ -11,17 +11,16 @@ import (
 	toolscache "k8s.io/client-go/tools/cache"
 )
 
-// ReportStore takes what a watch of ProxyReports delivers.
+// ReportStore receives ProxyReports from a reflector.
 type ReportStore interface {
 	toolscache.ReflectorStore
-	// Bookmark says that everything up to version was delivered.
+	// Bookmark records that all events up to version were delivered.
 	Bookmark(version string) error
 }
 
-// Reports is the store that a Runner's reflector fills.
+// Reports returns the store that feeds ProxyReports into the Tracker.
 func (f *Fleet) Reports() ReportStore { return reportStore{f} }
 
-// reportStore is what the reflector of ProxyReports fills.
 type reportStore struct{ f *Fleet }
 
 func (s reportStore) Add(obj any) error    { return s.set(obj) }
@@ -42,7 +41,7 @@ func (s reportStore) set(obj any) error {
 func (s reportStore) Delete(obj any) error {
 	r, ok := obj.(*v1alpha1.ProxyReport)
 	if !ok {
-		return fmt.Errorf("forgetting a ProxyReport: got %T", obj)
+		return fmt.Errorf("deleting a ProxyReport from the store: got %T", obj)
 	}
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
@@ -51,7 +50,7 @@ func (s reportStore) Delete(obj any) error {
 	return nil
 }
 
-// Replace takes a list that is complete up to version.
+// Replace replaces all reports with a list taken at the given resource version.
 func (s reportStore) Replace(list []any, version string) error {
 	s.f.mu.Lock()
 	reached := s.f.reached
@@ -83,7 +82,7 @@ func (s reportStore) Replace(list []any, version string) error {
 	return nil
 }
 
-// Bookmark says that everything up to version was delivered.
+// Bookmark implements ReportStore.
 func (s reportStore) Bookmark(version string) error {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
@@ -93,7 +92,7 @@ func (s reportStore) Bookmark(version string) error {
 
 func (reportStore) Resync() error { return nil }
 
-// reach notes that all reports up to version are known; f.mu is held.
+// advance records that all reports up to version were received. The caller must hold f.mu.
 func (f *Fleet) reach(version string) {
 	v, err := ack.ParseVersion(version)
 	if err != nil || v <= f.reached {
@@ -102,14 +101,15 @@ func (f *Fleet) reach(version string) {
 	before := f.reached
 	f.reached = v
 	for _, p := range f.proxies {
-		// Only who waited for this is concerned.
+		// Only proxies whose latest report has just arrived are affected.
 		if written, err := ack.ParseVersion(p.Status.Reports); err == nil && written > before && written <= v {
 			f.touch(p.Spec.Pool)
 		}
 	}
 }
 
-// replace swaps one report and notes what that concerns; f.mu is held.
+// replace stores a report, or deletes it if next is nil, and marks the affected objects as changed.
+// The caller must hold f.mu.
 func (f *Fleet) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
 	old := f.reports[proxy][namespace]
 	switch {

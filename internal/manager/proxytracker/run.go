@@ -17,29 +17,29 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Source feeds a Fleet.
+// Source provides the watches for a Tracker.
 type Source struct {
 	Cache cache.Cache
 	// Watcher lists and watches ProxyReports.
 	Watcher client.WithWatch
 }
 
-// Runner returns what a manager must run, on standby too.
+// Runner returns the manager.Runnable that keeps the Tracker up to date.
 func (f *Fleet) Runner(s Source) *Runner {
 	return &Runner{fleet: f, source: s, fed: make(chan struct{})}
 }
 
-// Runner feeds a Fleet and tells its subscribers.
+// Runner updates a Tracker from watches and notifies its subscribers.
 type Runner struct {
 	fleet  *Fleet
 	source Source
-	fed    chan struct{} // closed when proxies and leases are in
+	fed    chan struct{} // Closed when Proxies and Leases have synced.
 }
 
-// NeedLeaderElection says that it runs on standby too.
+// NeedLeaderElection returns false, so that standby managers track proxies too.
 func (*Runner) NeedLeaderElection() bool { return false }
 
-// WaitForSync returns when the fleet knows everything that the API server had at its start.
+// WaitForSync blocks until the Tracker has the initial lists of Proxies, Leases and ProxyReports.
 func (r *Runner) WaitForSync(ctx context.Context) error {
 	for _, c := range []chan struct{}{r.fed, r.fleet.reading} {
 		select {
@@ -70,7 +70,8 @@ func (r *Runner) Start(ctx context.Context) error {
 	}
 }
 
-// Tell tells the subscribers what changed since it was called last. A Runner does that; one goroutine at a time.
+// Flush passes the changes since the last call to the subscribers. It must not be called
+// concurrently.
 func (f *Fleet) Tell() {
 	f.mu.Lock()
 	change := f.change
@@ -84,7 +85,7 @@ func (f *Fleet) Tell() {
 	}
 }
 
-// feed adds handlers for Proxies and Leases, and waits until both have delivered their first lists.
+// addEventHandlers registers handlers for Proxies and Leases and waits for them to sync.
 func (r *Runner) feed(ctx context.Context) error {
 	f := r.fleet
 	proxies, err := r.source.Cache.GetInformer(ctx, &v1alpha1.Proxy{})
@@ -128,7 +129,8 @@ func (r *Runner) feed(ctx context.Context) error {
 	return nil
 }
 
-// proxyLease tells proxies' Leases from agents'.
+// proxyLease returns obj if it is a Lease in the system namespace. Agent Leases are in Tenant
+// namespaces.
 func proxyLease(obj any) (*coordinationv1.Lease, bool) {
 	if gone, ok := obj.(toolscache.DeletedFinalStateUnknown); ok {
 		obj = gone.Obj
@@ -141,7 +143,7 @@ func reportList(c client.WithWatch) toolscache.ListerWatcher {
 	return &toolscache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			if o.ResourceVersion == "0" {
-				o.ResourceVersion, o.ResourceVersionMatch = "", "" // any old state won't do: it must be consistent
+				o.ResourceVersion, o.ResourceVersionMatch = "", "" // Require a consistent read.
 			}
 			list := &v1alpha1.ProxyReportList{}
 			return list, c.List(ctx, list, &client.ListOptions{Raw: &o})
@@ -152,7 +154,7 @@ func reportList(c client.WithWatch) toolscache.ListerWatcher {
 	}
 }
 
-// watchSilence marks proxies whose Lease was not seen renewed in time, after a look at the Lease itself: a watch may lag.
+// runLeaseExpiry calls ExpireLeases whenever a Lease is due to expire.
 func (f *Fleet) watchSilence(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -167,16 +169,17 @@ func (f *Fleet) watchSilence(ctx context.Context) {
 	}
 }
 
-// LookForSilent marks the proxies that are silent by now, and returns when to look again, an hour at most. A Runner
-// does that; one goroutine at a time.
+// ExpireLeases marks overdue Leases as expired, after reading each from the API server in case the
+// watch lags. It returns the time until the next check, at most an hour. It must not be called
+// concurrently.
 func (f *Fleet) LookForSilent(ctx context.Context) (again time.Duration) {
 	for _, name := range f.overdue() {
 		switch l, err := f.lease(ctx, name); {
 		case apierrors.IsNotFound(err):
 			f.DeleteLease(name)
 		case err != nil:
-			// Nobody could have been seen: each gets another chance once the API server is back.
-			f.log.Info("a silent proxy's lease can't be read, it counts as live meanwhile", "proxy", name, "err", err)
+			// The proxy cannot renew its Lease while the API server is down, so extend the deadline.
+			f.log.Info("failed to read overdue proxy Lease; assuming the proxy is live", "proxy", name, "err", err)
 			f.postpone(name)
 		default:
 			f.SetLease(l)
@@ -198,7 +201,7 @@ func (f *Fleet) postpone(name string) {
 	f.liveness.Postpone(name, f.now())
 }
 
-// overdue names the Leases that were live and have had no renewal in time.
+// overdue returns the Leases that have timed out but are not marked as expired yet.
 func (f *Fleet) overdue() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -212,7 +215,7 @@ func (f *Fleet) overdue() []string {
 	return out
 }
 
-// markSilent takes a proxy for silent, unless a renewal was seen meanwhile.
+// markExpired marks a Lease as expired, unless it was renewed meanwhile.
 func (f *Fleet) markSilent(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -221,7 +224,7 @@ func (f *Fleet) markSilent(name string) {
 	}
 	f.silent[name] = true
 	if p := f.proxies[name]; p != nil {
-		f.log.Info("a proxy is silent", "proxy", name)
+		f.log.Info("proxy Lease expired", "proxy", name)
 		f.recount(name)
 		f.touch(p.Spec.Pool)
 	}

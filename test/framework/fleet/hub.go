@@ -88,7 +88,7 @@ func (f *Fleet) IsMember(ctx context.Context, t *Tenant, node, state, message st
 // WaitingMessage returns the status message of a target whose removal the given proxy has not yet
 // applied.
 func WaitsFor(proxy string) string {
-	return "Waiting for proxies: " + proxy + " has not applied it yet."
+	return "Waiting for proxies: " + proxy + " has not applied the change yet."
 }
 
 // CheckReleaseBlocked returns an error unless an AddressPool reports that it cannot release
@@ -99,7 +99,7 @@ func (f *Fleet) IsBlocked(ctx context.Context, pool, proxy string) error {
 		return err
 	}
 	c := meta.FindStatusCondition(o.Status.Conditions, clusterv1.ConditionDegraded)
-	want := fmt.Sprintf("Addresses can't be released because proxies are silent: %s. Bring each back, set spec.fenced on it if it can't serve any more, or delete its Proxy.", proxy)
+	want := fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", proxy)
 	if c == nil || c.Reason != clusterv1.ReasonReleaseBlocked || c.Message != want {
 		return fmt.Errorf("got Degraded condition %v, want reason ReleaseBlocked and message %q", c, want)
 	}

@@ -1,7 +1,8 @@
-// Package address turns an Address that is being released into a free one,
-// once every proxy has let go of it and it has rested, and an Address whose
-// LoadBalancer is missing into one that is kept for a day, for that LoadBalancer to come back.
+// Package address reconciles Addresses.
 //
-//	Releasing ─▶ proof.JudgeReleased ─▶ rest (quarantine) ─▶ deleted ─▶ ledger: oldest waiter
-//	Granted, holder not in the cache ─▶ asked of the API server itself ─▶ held, with an event ─▶ a day later: Releasing
+// It deletes a Releasing Address once every proxy has stopped serving it and the pool's quarantine
+// has passed. The allocator can then give the address to the oldest waiting LoadBalancer.
+//
+// An allocated Address whose LoadBalancer is missing is orphaned. The controller retains it for a
+// day, in case the LoadBalancer is recreated, and then releases it.
 package address

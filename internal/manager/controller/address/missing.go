@@ -20,13 +20,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// lookAgain is how often an Address that is held is looked at, whatever clocks do.
+// orphanCheckInterval is the maximum time between checks of an orphaned Address. It limits the
+// effect of clock changes.
 const lookAgain = time.Hour
 
-// lookSoon is how often one is looked at whose time is over, where an agent has yet to write its objects again.
+// agentCheckInterval is how often an expired orphan is checked while its Tenant's agent has not
+// resynchronized.
 const lookSoon = time.Minute
 
-// missing keeps an Address whose holders are missing for them, until they are back or their time is over.
+// reconcileOrphan retains an Address for its missing LoadBalancers until they are recreated or the
+// retention period ends.
 func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcile.Result, error) {
 	var holders []string
 	var refs []ipam.Ref
@@ -45,7 +48,8 @@ func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcil
 			return reconcile.Result{}, err
 		}
 		if left {
-			// What a frozen proxy serves would be granted again at once. As a held one it is looked at when that is over.
+			// A frozen proxy still claims the address, so it would be adopted again at once. Keep it as
+			// an orphan, which is reconciled when the pool is no longer frozen.
 			still, err := r.standsStill(ctx, a)
 			if err != nil {
 				return reconcile.Result{}, err
@@ -62,7 +66,7 @@ func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcil
 		}
 	}
 	if wrote {
-		return reconcile.Result{}, nil // it is looked at again as it is now
+		return reconcile.Result{}, nil // The update triggers another reconcile.
 	}
 	noted := allocator.Noted(a)
 	next, over := ack.JudgeMissing(noted, holders, r.Now())
@@ -88,17 +92,17 @@ func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcil
 		return reconcile.Result{}, nil
 	}
 	if said && !next.Until.Equal(noted.Until) {
-		r.Logger.Warn("an address's holder is missing, it is kept for it", "address", a.Name, "loadbalancers", strings.Join(holders, ","), "until", next.Until)
+		r.Logger.Warn("retaining address for missing LoadBalancers", "address", a.Name, "loadbalancers", strings.Join(holders, ","), "until", next.Until)
 		if r.Events != nil {
 			r.Events.Event(a, "Warning", v1alpha1.ReasonHolderMissing, fmt.Sprintf(
-				"The LoadBalancers that hold it are missing: %s. It is kept for them until %s: create them again, or set the annotation %s to an earlier time.",
+				"The LoadBalancers that hold this address are missing: %s. The address is retained until %s. Recreate them, or set the annotation %s to an earlier time to release it sooner.",
 				diag.List(holders, 3), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationHeldUntil))
 		}
 	}
 	return reconcile.Result{RequeueAfter: min(lookAgain, max(next.Until.Sub(r.Now()), time.Second))}, nil
 }
 
-// exists says whether a LoadBalancer is there. That it isn't, the API server itself says.
+// exists reports whether a LoadBalancer exists. It confirms a cache miss with the API server.
 func (r *Reconciler) exists(ctx context.Context, key types.NamespacedName) (bool, error) {
 	l := &clusterv1.LoadBalancer{}
 	for _, reader := range []client.Reader{r.Client, r.Reader} {
@@ -112,7 +116,8 @@ func (r *Reconciler) exists(ctx context.Context, key types.NamespacedName) (bool
 	return false, nil
 }
 
-// left says whether a person has done away with all of a namespace: nobody waits for what was in it.
+// isTerminating reports whether a namespace or its Tenant is being deleted, in which case its
+// addresses are not retained.
 func (r *Reconciler) left(ctx context.Context, namespace string) (bool, error) {
 	n := &metav1.PartialObjectMetadata{}
 	n.SetGroupVersionKind(kube.NamespaceKind)
@@ -126,8 +131,9 @@ func (r *Reconciler) left(ctx context.Context, namespace string) (bool, error) {
 	return t != nil && t.DeletionTimestamp != nil, err
 }
 
-// agentComes says whether an agent has yet to write its LoadBalancers again since the hub changed: a time that is over was
-// set before that, and came back with an older copy.
+// isAgentResyncPending reports whether a holder's agent has not yet recreated its LoadBalancers
+// after a hub restore. An expired retention deadline may then come from the backup and must be
+// ignored.
 func (r *Reconciler) agentComes(ctx context.Context, holders []ipam.Ref) (bool, error) {
 	for _, h := range holders {
 		t, err := kube.TenantOf(ctx, r.Client, h.Namespace)
@@ -139,10 +145,10 @@ func (r *Reconciler) agentComes(ctx context.Context, holders []ipam.Ref) (bool, 
 }
 
 func (r *Reconciler) giveUp(ctx context.Context, name string, ref ipam.Ref) error {
-	r.Logger.Warn("an address's holder is gone without a word, it is released", "address", name, "loadbalancer", ref.String())
+	r.Logger.Warn("releasing address of missing LoadBalancer", "address", name, "loadbalancer", ref.String())
 	if err := r.Keeper.GiveUp(ctx, name, ref); err != nil {
 		return err
 	}
-	r.Wake(ref) // should it be back by now
+	r.Wake(ref) // The LoadBalancer may have been recreated meanwhile.
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// stage is a hub with one Tenant, whose LoadBalancer web holds an Address and is missing.
+// fixture is a fake hub with one Tenant and an Address whose LoadBalancer is missing.
 type stage struct {
 	*testing.T
 	*Reconciler
@@ -70,7 +70,7 @@ func (s *stage) address() *v1alpha1.Address {
 	return a
 }
 
-// round reconciles once, and returns what the Address says then.
+// reconcileOnce runs one reconcile and returns the updated Address.
 func (s *stage) round() *v1alpha1.Address {
 	s.Helper()
 	if _, err := s.Reconcile(s.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: held}}); err != nil {
@@ -79,7 +79,6 @@ func (s *stage) round() *v1alpha1.Address {
 	return s.address()
 }
 
-// poolsOf says that one pool of proxies serves the pool of the Address.
 func poolsOf(proxyPool string) []string {
 	if proxyPool == "edge" {
 		return []string{"public"}
@@ -87,7 +86,7 @@ func poolsOf(proxyPool string) []string {
 	return nil
 }
 
-// queue is what is looked at again.
+// queue starts the reconciler's work queue and returns it.
 func (s *stage) queue() workqueue.TypedRateLimitingInterface[reconcile.Request] {
 	s.Helper()
 	q := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
@@ -97,7 +96,7 @@ func (s *stage) queue() workqueue.TypedRateLimitingInterface[reconcile.Request] 
 	return q
 }
 
-// A frozen proxy's claim would be granted again at once, and given up again.
+// Releasing an address that a frozen proxy claims would cause a loop of adoption and release.
 func TestNothingIsGivenUpWithItsTenantWhileAProxyIsFrozen(t *testing.T) {
 	gone := metav1.Now()
 	s := newStage(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &gone, Finalizers: []string{"f"}}}, &v1alpha1.Address{})
@@ -109,19 +108,19 @@ func TestNothingIsGivenUpWithItsTenantWhileAProxyIsFrozen(t *testing.T) {
 	}
 	queue := s.queue()
 	if s.fleetChanged(proxytracker.Change{}); queue.Len() != 0 {
-		t.Error("it is looked at again with each change of the fleet, and the trouble lasts")
+		t.Error("Address was enqueued while its pool is still frozen")
 	}
 	other := ack.Proxy{Name: "q", Pool: "core", HubChanged: v1alpha1.ReasonHubRestored}
 	s.trouble = &ack.Trouble{Frozen: []*ack.Proxy{&other}}
 	if s.fleetChanged(proxytracker.Change{}); queue.Len() != 1 {
-		t.Error("nobody looks at it when the trouble of its pool is over")
+		t.Error("Address was not enqueued when the freeze ended")
 	}
 	if a := s.round(); a.Spec.Phase != v1alpha1.AddressReleasing {
 		t.Errorf("%+v", a)
 	}
 }
 
-// The time of before a restore says nothing: the agent has yet to write the LoadBalancer again.
+// A retention deadline restored from a backup must not apply until the agent has resynchronized.
 func TestATimeThatIsOverWaitsForTheAgent(t *testing.T) {
 	for _, c := range []struct {
 		hub, agent int64
@@ -140,7 +139,7 @@ func TestATimeThatIsOverWaitsForTheAgent(t *testing.T) {
 		}
 		s.Keeper.Observe(s.address())
 		if a := s.round(); a.Spec.Phase != c.phase {
-			t.Errorf("epochs %+v: %s", c, a.Spec.Phase)
+			t.Errorf("case %+v: got phase %s", c, a.Spec.Phase)
 		}
 	}
 }

@@ -20,17 +20,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache, Reader the API server itself.
+	// Client reads from the cache, and Reader from the API server.
 	Client client.Client
 	Reader client.Reader
 	Keeper *allocator.Keeper
 	Fleet  *proxytracker.Fleet
-	// Wake reconciles a LoadBalancer.
-	Wake func(ipam.Ref)
-	// Events tells people about Addresses.
+	// Enqueue enqueues a LoadBalancer.
+	Wake   func(ipam.Ref)
 	Events kube.Recorder[*v1alpha1.Address]
 	Now    func() time.Time
 }
@@ -41,11 +40,11 @@ type Reconciler struct {
 	Queue *kube.Queue
 
 	mu      sync.Mutex
-	resting map[types.UID]time.Time // since when an Address is proven released
-	stood   map[string]struct{}     // AddressPools that were frozen when one of their Addresses could have been freed
+	resting map[types.UID]time.Time // When all proxies had confirmed the release of each Address.
+	stood   map[string]struct{}     // AddressPools in which a freeze blocked a release.
 }
 
-// New returns a reconciler that hears of changes in the fleet.
+// New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}, resting: map[types.UID]time.Time{}, stood: map[string]struct{}{}}
 	o.Fleet.Subscribe(r.fleetChanged)
@@ -63,7 +62,7 @@ func (r *Reconciler) fleetChanged(c proxytracker.Change) {
 	for pool := range c.Pools {
 		for _, a := range r.Keeper.Releasing(pool) {
 			waiting, err := r.judge(context.Background(), a)
-			if err != nil || len(waiting) == 0 { // an error is told where it is tried again
+			if err != nil || len(waiting) == 0 { // Reconcile retries and logs the error.
 				r.Queue.Add("", a.Object.Name)
 			}
 		}
@@ -73,7 +72,8 @@ func (r *Reconciler) fleetChanged(c proxytracker.Change) {
 	}
 }
 
-// thawed returns the AddressPools that stood still and don't any more.
+// takeUnfrozenPools removes the pools that are no longer frozen from r.frozenPools and returns
+// them.
 func (r *Reconciler) thawed() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +87,7 @@ func (r *Reconciler) thawed() []string {
 	return out
 }
 
-// Reconcile looks at one Address.
+// Reconcile implements reconcile.Reconciler.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	a, ok := r.Keeper.Get(req.Name)
 	if !ok {
@@ -102,7 +102,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// release frees the Address if all proxies have let go of it and it has rested.
+// release deletes the Address once all proxies have stopped serving it and its quarantine has
+// passed.
 func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcile.Result, error) {
 	waiting, err := r.judge(ctx, a)
 	if err != nil {
@@ -110,7 +111,7 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	}
 	if len(waiting) > 0 {
 		r.forget(a.Object.UID)
-		r.Logger.Debug("an address waits for proxies", "address", a.Object.Name, "proxies", ack.Names(waiting))
+		r.Logger.Debug("waiting for proxies to release address", "address", a.Object.Name, "proxies", ack.Names(waiting))
 		return reconcile.Result{}, nil
 	}
 	if still, err := r.standsStill(ctx, a.Object); err != nil || still {
@@ -124,19 +125,20 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 		return reconcile.Result{}, err
 	}
 	r.forget(a.Object.UID)
-	r.Logger.Info("address freed", "address", a.Object.Name, "pool", a.Object.Spec.Pool)
+	r.Logger.Info("freed address", "address", a.Object.Name, "pool", a.Object.Spec.Pool)
 	return reconcile.Result{}, nil
 }
 
-// standsStill says that nothing of the Address's pool may be freed now, whatever proxies say of it. Whoever ends that wakes us.
+// isReleasePaused reports whether the Address's pool is frozen or being restored. The Address is
+// enqueued again when that ends.
 func (r *Reconciler) standsStill(ctx context.Context, a *v1alpha1.Address) (bool, error) {
 	if why, frozen := r.Keeper.Frozen(a.Spec.Pool); frozen {
 		r.mu.Lock()
 		r.stood[a.Spec.Pool] = struct{}{}
 		r.mu.Unlock()
-		// It may have thawed before that was noted.
+		// Check again, in case the freeze ended before the pool was recorded above.
 		if _, frozen = r.Keeper.Frozen(a.Spec.Pool); frozen {
-			r.Logger.Debug("an address's pool is frozen", "address", a.Name, "pool", a.Spec.Pool, "why", why.Message)
+			r.Logger.Debug("cannot release address while its pool is frozen", "address", a.Name, "pool", a.Spec.Pool, "reason", why.Message)
 			return true, nil
 		}
 	}
@@ -147,7 +149,7 @@ func (r *Reconciler) standsStill(ctx context.Context, a *v1alpha1.Address) (bool
 	return pool.Spec.Restoring, nil
 }
 
-// Forget drops what is remembered of an Address that is gone.
+// Forget drops the state of a deleted Address.
 func (r *Reconciler) Forget(a *v1alpha1.Address) { r.forget(a.UID) }
 
 func (r *Reconciler) forget(uid types.UID) {
@@ -156,7 +158,8 @@ func (r *Reconciler) forget(uid types.UID) {
 	delete(r.resting, uid)
 }
 
-// rest is how long the proven Address still rests. Restarted managers count anew.
+// remainingQuarantine returns how long a released Address must stay unavailable. The quarantine
+// starts over when the manager restarts.
 func (r *Reconciler) rest(ctx context.Context, a *v1alpha1.Address) (time.Duration, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: a.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {
@@ -175,12 +178,11 @@ func (r *Reconciler) rest(ctx context.Context, a *v1alpha1.Address) (time.Durati
 	return pool.Spec.Quarantine.Duration - r.Now().Sub(since), nil
 }
 
-// judge says who still stands against the release.
 func (r *Reconciler) judge(ctx context.Context, a allocator.Address) ([]ack.Waiting, error) {
 	return Judge(ctx, r.Client, r.Fleet, a)
 }
 
-// Judge says which proxies still stand against the release of an Address.
+// PendingProxies returns the proxies that have not confirmed the release of an Address.
 func Judge(ctx context.Context, c client.Reader, f *proxytracker.Fleet, a allocator.Address) ([]ack.Waiting, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := c.Get(ctx, types.NamespacedName{Name: a.Object.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {

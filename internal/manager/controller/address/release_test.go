@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// A proxy's word may be its last for long. Where it can't be judged as it comes, the Address is looked at again, until it can.
+// A proxy may not report again for a long time, so an error while evaluating its report must
+// enqueue the Address.
 func TestAReleaseThatCantBeJudgedIsLookedAtAgain(t *testing.T) {
 	s := newStage(t, &v1alpha1.Tenant{}, &v1alpha1.Address{})
 	a := s.address()
@@ -30,10 +31,10 @@ func TestAReleaseThatCantBeJudgedIsLookedAtAgain(t *testing.T) {
 	}
 	hub, ok := s.hub.(client.WithWatch)
 	if !ok {
-		t.Fatalf("%T can't be watched", s.hub)
+		t.Fatalf("%T does not implement client.WithWatch", s.hub)
 	}
 	s.Client = interceptor.NewClient(hub, interceptor.Funcs{Get: func(context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption) error {
-		return errors.New("not now")
+		return errors.New("injected error")
 	}})
 	says := func(boot string) {
 		s.Fleet.SetProxy(&v1alpha1.Proxy{
@@ -43,17 +44,17 @@ func TestAReleaseThatCantBeJudgedIsLookedAtAgain(t *testing.T) {
 	}
 	says("a")
 	if n := queue.Len(); n != 1 {
-		t.Fatalf("%d are looked at, and one couldn't be judged", n)
+		t.Fatalf("got %d enqueued Addresses after the error, want 1", n)
 	}
 	key, _ := queue.Get()
 	if key.Name != held {
-		t.Errorf("%s is looked at", key.Name)
+		t.Errorf("unexpected Address %s was enqueued", key.Name)
 	}
 	queue.Done(key)
-	// The control: of one that can be judged, and waits for that proxy, its next word is waited for.
+	// Without the error, the Address waits for the proxy's next report.
 	s.Client = s.hub
 	says("b")
 	if n := queue.Len(); n != 0 {
-		t.Errorf("%d are looked at while a proxy has not let go", n)
+		t.Errorf("got %d enqueued Addresses while the proxy is pending, want 0", n)
 	}
 }

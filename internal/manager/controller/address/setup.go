@@ -19,10 +19,10 @@ const workers = 32
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return m.AddController("address", r, workers,
 		m.Kind(&v1alpha1.AddressPool{}, func(_ context.Context, o client.Object) []reconcile.Request {
-			// Its quarantine, what it does about silent proxies, or whether it is being restored.
+			// The pool's quarantine, unreachableProxyPolicy or restoring field may have changed.
 			return requests(slices.Concat(r.Keeper.ReleasingInPool(o.GetName()), r.Keeper.Held(o.GetName())))
 		}, setup.ContentChanged),
-		// Nobody waits for the missing holders of who is done away with.
+		// Release orphaned addresses as soon as their Tenant or namespace is being deleted.
 		m.Kind(&v1alpha1.Tenant{}, func(_ context.Context, o client.Object) []reconcile.Request {
 			if t, ok := o.(*v1alpha1.Tenant); ok && t.DeletionTimestamp != nil {
 				return requests(r.Keeper.HeldFor(t.NamespaceName()))

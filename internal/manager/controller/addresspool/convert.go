@@ -9,7 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Convert reads an AddressPool. What makes no sense makes the pool unusable, with the reason.
+// Convert converts an AddressPool to an ipam.Pool. If the spec is invalid, Unusable holds the
+// reason.
 func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 	out := ipam.Pool{
 		Name: p.Name, Created: p.CreationTimestamp.Time, Share: ipam.ShareNamespace, PerTenant: ipam.Unbounded,
@@ -22,7 +23,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 		var err error
 		out.ByPort, out.Share, out.Hosts = true, ipam.ShareAny, h.Pool
 		if out.HostPorts, err = ipam.ParsePortRange(h.Ports); err != nil {
-			out.Unusable = fmt.Sprintf("proxyHosts: %v: mend it.", err)
+			out.Unusable = fmt.Sprintf("invalid spec.proxyHosts: %v.", err)
 		}
 	}
 	if p.Spec.Share != "" && !out.ByPort {
@@ -34,10 +35,10 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 	for _, s := range p.Spec.Ranges {
 		r, err := ipam.ParseRange(s)
 		if err == nil && r.First.IsUnspecified() {
-			err = fmt.Errorf("range %q: %s is no host's address", s, r.First)
+			err = fmt.Errorf("range %q: %s is not a valid host address", s, r.First)
 		}
 		if err != nil {
-			out.Unusable = fmt.Sprintf("%v: mend it.", err)
+			out.Unusable = fmt.Sprintf("invalid spec.ranges: %v.", err)
 			continue
 		}
 		out.Ranges = append(out.Ranges, r)
@@ -46,22 +47,22 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 		var err error
 		if u.Tenants != nil {
 			if out.Tenants, err = metav1.LabelSelectorAsSelector(u.Tenants); err != nil {
-				out.Unusable = fmt.Sprintf("use.tenants doesn't parse (%v): mend it.", err)
+				out.Unusable = fmt.Sprintf("invalid selector in spec.allowedConsumers.tenants: %v.", err)
 			}
 		}
 		if u.NamespaceSelector != nil {
 			if out.Namespaces, err = metav1.LabelSelectorAsSelector(u.NamespaceSelector); err != nil {
-				out.Unusable = fmt.Sprintf("use.namespaceSelector doesn't parse (%v): mend it.", err)
+				out.Unusable = fmt.Sprintf("invalid selector in spec.allowedConsumers.namespaceSelector: %v.", err)
 			}
 		}
 	}
 	return out
 }
 
-// unusable is why nothing is granted from such a pool any more; empty: it is.
+// unusable returns why p cannot allocate new addresses, or "" if it can.
 func unusable(p *v1alpha1.AddressPool) string {
 	if p.DeletionTimestamp != nil {
-		return "it is being deleted: use another pool."
+		return "the pool is being deleted; use another pool."
 	}
 	return ""
 }

@@ -4,19 +4,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// collector counts the pools' addresses when asked.
+// collector computes the pool metrics at scrape time.
 type collector struct{ pools *Reconciler }
 
-// NewCollector returns the metrics of the pools that r knows.
+// NewCollector returns a collector of AddressPool metrics.
 func NewCollector(r *Reconciler) prometheus.Collector { return collector{r} }
 
-// Describe sends nothing: what there is depends on the pools.
+// Describe sends no descriptors, which makes this an unchecked collector.
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect counts.
+// Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	addresses := prometheus.NewDesc("fairlead_pool_addresses", "Addresses of a pool by state.", []string{"pool", "state"}, nil)
-	waiting := prometheus.NewDesc("fairlead_waiting_loadbalancers", "LoadBalancers that wait for an address, by reason.", []string{"reason"}, nil)
+	addresses := prometheus.NewDesc("fairlead_pool_addresses", "Number of addresses in an AddressPool, by state.", []string{"pool", "state"}, nil)
+	waiting := prometheus.NewDesc("fairlead_waiting_loadbalancers", "Number of LoadBalancers waiting for an address, by reason.", []string{"reason"}, nil)
 	for _, name := range c.pools.Names() {
 		n := c.pools.Keeper.CountsOf(name)
 		for state, count := range map[string]int64{"free": n.Free, "granted": n.Granted, "releasing": n.Releasing} {

@@ -25,7 +25,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Pause is the least time between two writes of one pool's sums.
+// StatusInterval is the minimum time between updates of a pool's address counts.
 const Pause = time.Second
 
 // Reconciler reconciles AddressPools.
@@ -39,11 +39,11 @@ type Reconciler struct {
 	mu    sync.Mutex
 	known map[string]*v1alpha1.AddressPool
 
-	// frozen: when the fleet changed last, a proxy said that the hub has changed.
+	// frozen is true if any proxy was frozen at the last call to ProxiesChanged.
 	frozen atomic.Bool
 }
 
-// Observe notes a pool as a watch delivers it, and gives the ledger what changed.
+// Observe records a pool from the informer, and updates the allocator if its spec changed.
 func (r *Reconciler) Observe(p *v1alpha1.AddressPool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,7 +57,7 @@ func (r *Reconciler) Observe(p *v1alpha1.AddressPool) {
 	}
 }
 
-// Forget notes that a pool is gone.
+// Forget removes a deleted pool from the allocator.
 func (r *Reconciler) Forget(p *v1alpha1.AddressPool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -73,7 +73,7 @@ func (r *Reconciler) pools() []ipam.Pool {
 	return out
 }
 
-// Names returns the pools known.
+// Names returns the sorted names of all pools.
 func (r *Reconciler) Names() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,10 +85,11 @@ func (r *Reconciler) Names() []string {
 	return out
 }
 
-// Changed writes the sums of a pool soon.
+// Changed schedules a status update for a pool.
 func (r *Reconciler) Changed(pool string) { r.Queue.AddAfter("", pool, Pause) }
 
-// FleetChanged looks at pools with addresses that are being released, and at all while a hub's change is or was in the way.
+// ProxiesChanged schedules a status update for the pools with releasing addresses. While any proxy
+// is frozen, and once afterward, it does so for all pools.
 func (r *Reconciler) FleetChanged(c proxytracker.Change) {
 	if frozen := len(r.Fleet.Trouble().Frozen) > 0; r.frozen.Swap(frozen) || frozen {
 		for _, name := range r.Names() {
@@ -114,7 +115,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if counts.Granted+counts.Releasing == 0 {
 			return reconcile.Result{}, kube.LetGo(ctx, r.Client, p, v1alpha1.FinalizerInUse)
 		}
-		held = fmt.Sprintf("Addresses of this pool are in use (granted: %d, being released: %d). They are served on, and nothing new is granted. Delete the Services that hold them (kubectl get addresses names them), and the pool goes with the last.",
+		held = fmt.Sprintf("Deletion is blocked because addresses are in use (allocated: %d, releasing: %d). They keep working, but no new ones are allocated. To finish, delete the Services that use them (see kubectl get addresses).",
 			counts.Granted, counts.Releasing)
 	}
 	if err := kube.Guard(ctx, r.Client, p, v1alpha1.FinalizerInUse); err != nil {
@@ -146,15 +147,15 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, ObservedGeneration: p.Generation}
 	switch why := Convert(p).Unusable; {
 	case p.DeletionTimestamp != nil:
-		c.Reason, c.Message = clusterv1.ReasonDeleting, "The pool is being deleted: it grants nothing new."
+		c.Reason, c.Message = clusterv1.ReasonDeleting, "The pool is being deleted and allocates no new addresses."
 	case why != "":
 		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
 	case counts.Hostless:
 		c.Reason = clusterv1.ReasonNoProxies
-		c.Message = fmt.Sprintf("No proxy of pool %s says at which addresses its host is reached: start one with --address. Ports are granted meanwhile.", p.Spec.ProxyHosts.Pool)
+		c.Message = fmt.Sprintf("No proxy in pool %s has a host address. Start one with --address. Ports can still be allocated.", p.Spec.ProxyHosts.Pool)
 	case len(counts.Overlaps) > 0:
 		c.Reason = v1alpha1.ReasonRangesOverlap
-		c.Message = fmt.Sprintf("Some of the ranges lie in the older pools %s as well, which keep them: mend one of the pools.", strings.Join(counts.Overlaps, ", "))
+		c.Message = fmt.Sprintf("The ranges overlap with older AddressPools, which take precedence: %s. Remove the overlap from spec.ranges.", strings.Join(counts.Overlaps, ", "))
 	default:
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonReady
 	}
@@ -164,15 +165,15 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 	return c
 }
 
-// outsideText is about grants of what was taken out of the pool.
+// outOfRangeMessage describes the allocations whose address or port was removed from the pool.
 func outsideText(n int64) string {
 	if n == 1 {
-		return "What the pool has no more is in use by 1 grant: it is kept until its LoadBalancer goes, and granted to nobody else."
+		return "1 allocation is outside the pool's current ranges. It is kept until its LoadBalancer is deleted and will not be reused."
 	}
-	return fmt.Sprintf("What the pool has no more is in use by %d grants: they are kept until their LoadBalancers go, and granted to nobody else.", n)
+	return fmt.Sprintf("%d allocations are outside the pool's current ranges. They are kept until their LoadBalancers are deleted and will not be reused.", n)
 }
 
-// blocked names the silent proxies that hold up a release.
+// blockingProxies returns the unreachable proxies that block a release in p, sorted by name.
 func (r *Reconciler) blocked(ctx context.Context, p *v1alpha1.AddressPool) ([]ack.Waiting, error) {
 	var out []ack.Waiting
 	for _, a := range r.Keeper.ReleasingInPool(p.Name) {

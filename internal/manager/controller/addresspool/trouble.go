@@ -14,15 +14,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// trouble is what a person should know of a pool's addresses.
+// problems holds the inputs for a pool's Degraded condition.
 type trouble struct {
-	// disputes are about addresses that proxies serve for different LoadBalancers.
+	// conflicts lists the addresses that different proxies serve for different LoadBalancers.
 	disputes []allocator.Dispute
-	// frozen proxies may serve addresses of it that the ledger doesn't say.
+	// frozen lists the proxies that may serve addresses of which the restored hub has no record.
 	frozen []*ack.Proxy
-	// blocked names the silent proxies that hold up a release.
+	// blocked lists the unreachable proxies that block a release.
 	blocked []string
-	// held are the addresses whose holders are missing.
+	// orphaned lists the addresses whose LoadBalancers are missing.
 	held []allocator.Address
 }
 
@@ -38,7 +38,7 @@ func (r *Reconciler) trouble(ctx context.Context, p *v1alpha1.AddressPool) (trou
 	return t, nil
 }
 
-// degraded says what is amiss; of several things the one that holds up most.
+// degraded returns the Degraded condition for the most severe problem.
 func degraded(p *v1alpha1.AddressPool, t trouble) metav1.Condition {
 	c := metav1.Condition{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, ObservedGeneration: p.Generation}
 	switch {
@@ -48,10 +48,10 @@ func degraded(p *v1alpha1.AddressPool, t trouble) metav1.Condition {
 		c.Reason, c.Message = t.frozen[0].HubChanged, ack.FrozenText(t.frozen)
 	case len(t.blocked) > 0:
 		c.Reason = clusterv1.ReasonReleaseBlocked
-		c.Message = fmt.Sprintf("Addresses can't be released because proxies are silent: %s. Bring each back, set spec.fenced on it if it can't serve any more, or delete its Proxy.", strings.Join(t.blocked, ", "))
+		c.Message = fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", strings.Join(t.blocked, ", "))
 	case p.Spec.Restoring:
 		c.Reason = v1alpha1.ReasonRestoring
-		c.Message = "The hub is being restored: the pool grants only what is asked for by name, and frees nothing. Set spec.restoring to false once all proxies and agents are in."
+		c.Message = "The hub is being restored, so the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."
 	case len(t.held) > 0:
 		c.Reason, c.Message = v1alpha1.ReasonHolderMissing, heldText(t.held)
 	default:
@@ -60,21 +60,19 @@ func degraded(p *v1alpha1.AddressPool, t trouble) metav1.Condition {
 	return c
 }
 
-// disputesText names the proxies that contradict each other.
 func disputesText(disputes []allocator.Dispute) string {
 	var names []string
 	for _, d := range disputes {
-		names = append(names, fmt.Sprintf("%s by %s", d.Address, diag.List(d.Proxies, 3)))
+		names = append(names, fmt.Sprintf("%s (proxies %s)", d.Address, diag.List(d.Proxies, 3)))
 	}
-	return fmt.Sprintf("Addresses are served for different LoadBalancers since the hub changed: %s. See what each proxy's ProxyReports say in serves, and set spec.fenced on the one that is wrong.", diag.List(names, 3))
+	return fmt.Sprintf("Since the hub was restored or replaced, proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy.", diag.List(names, 3))
 }
 
-// heldText names what is held, and for whom.
 func heldText(held []allocator.Address) string {
 	var names []string
 	for _, a := range held {
-		names = append(names, fmt.Sprintf("%s of %s", a.Object.Name, diag.List(allocator.Noted(a.Object).Holders, 3)))
+		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diag.List(allocator.Noted(a.Object).Holders, 3)))
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("Addresses are kept for LoadBalancers that are missing: %s. Create them again, or set the Address's annotation %s to an earlier time.", diag.List(names, 3), v1alpha1.AnnotationHeldUntil)
+	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers, or set the annotation %s on an Address to an earlier time to release it sooner.", diag.List(names, 3), v1alpha1.AnnotationHeldUntil)
 }

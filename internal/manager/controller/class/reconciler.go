@@ -1,7 +1,6 @@
-// Package class turns a LoadBalancerClass into its condition Accepted: whether
-// anything here serves it, and whether its address pools exist. It holds the
-// deletion of a class while LoadBalancers of that class exist, and says so:
-// without the class they would end at once.
+// Package class reconciles LoadBalancerClasses. The Accepted condition reports whether a class is
+// valid and its AddressPools exist. A finalizer blocks deletion while LoadBalancers use the class,
+// because they would stop serving without it.
 package class
 
 import (
@@ -42,7 +41,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if len(users) == 0 {
 			return reconcile.Result{}, kube.LetGo(ctx, r.Client, class, v1alpha1.FinalizerInUse)
 		}
-		held = fmt.Sprintf("LoadBalancers of this class are served on: %s. Delete their Services or give them another class, and the class goes with the last; to end them all at once, take the finalizer %s away.",
+		held = fmt.Sprintf("Deletion is blocked because LoadBalancers still use this class: %s. Delete their Services or move them to another class. To stop them all immediately, remove the finalizer %s.",
 			diag.List(users, 3), v1alpha1.FinalizerInUse)
 	}
 	if err := kube.Guard(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
@@ -66,7 +65,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// users names the LoadBalancers of a class, sorted.
+// users returns the sorted names of the LoadBalancers that use a class.
 func (r *Reconciler) users(ctx context.Context, class string) ([]string, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
@@ -95,19 +94,19 @@ func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condit
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAccepted
 		c.Message = without(class)
 	case len(class.Spec.AddressPools) == 0:
-		c.Reason, c.Message = clusterv1.ReasonPoolNotFound, "The class names no address pools: add some to addressPools."
+		c.Reason, c.Message = clusterv1.ReasonPoolNotFound, "The class has no AddressPools. Add at least one to spec.addressPools."
 	case len(missing) == len(class.Spec.AddressPools):
-		c.Reason, c.Message = clusterv1.ReasonPoolNotFound, fmt.Sprintf("No address pool of the class exists: create %s, or mend addressPools.", strings.Join(missing, ", "))
+		c.Reason, c.Message = clusterv1.ReasonPoolNotFound, fmt.Sprintf("None of the class's AddressPools exist. Create %s, or fix spec.addressPools.", strings.Join(missing, ", "))
 	case len(missing) > 0:
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAccepted
-		c.Message = fmt.Sprintf("Address pools are missing: create %s, or mend addressPools.", strings.Join(missing, ", "))
+		c.Message = fmt.Sprintf("Some of the class's AddressPools do not exist. Create %s, or fix spec.addressPools.", strings.Join(missing, ", "))
 	default:
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAccepted
 	}
 	return c
 }
 
-// without says what of a class is not honoured; "": all is.
+// ignoredFieldsMessage describes the fields of a class that its backend ignores, or returns "".
 func without(class *v1alpha1.LoadBalancerClass) string {
 	var out []string
 	for _, p := range translate.ValidateClass(class) {

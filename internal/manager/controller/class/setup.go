@@ -21,7 +21,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&v1alpha1.AddressPool{}, func(ctx context.Context, _ client.Object) []reconcile.Request {
 			list := &v1alpha1.LoadBalancerClassList{}
 			if err := m.Client.List(ctx, list); err != nil {
-				m.Logger.Error("classes can't be listed", "err", err)
+				m.Logger.Error("failed to list LoadBalancerClasses", "err", err)
 			}
 			var out []reconcile.Request
 			for i := range list.Items {
@@ -33,7 +33,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	)
 }
 
-// classInDeletion names a LoadBalancer's class if that is to be deleted: it may have been the last that held it.
+// classInDeletion maps a LoadBalancer to its class if the class is being deleted, because the
+// LoadBalancer may have been its last user.
 func (r *Reconciler) classInDeletion(ctx context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)
 	if !ok || l.Spec.ClassName == "" {

@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// release gives up what a LoadBalancer holds, then lets it go.
+// reconcileDelete frees the LoadBalancer's resources in every backend and then removes its
+// finalizer.
 func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (reconcile.Result, error) {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
 	in, err := r.inputs(ctx, l)
@@ -41,7 +42,7 @@ func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (re
 	if err := r.Client.Patch(ctx, l, patch, client.FieldOwner(kube.FieldManager)); client.IgnoreNotFound(err) != nil {
 		return reconcile.Result{}, fmt.Errorf("removing the finalizer of LoadBalancer %s: %w", ref, err)
 	}
-	r.Logger.Info("released", "loadbalancer", ref.String())
+	r.Logger.Info("released LoadBalancer resources", "loadbalancer", ref.String())
 	return reconcile.Result{}, nil
 }
 
@@ -55,7 +56,8 @@ func (r *Reconciler) reportBlocked(ctx context.Context, l *clusterv1.LoadBalance
 	return nil
 }
 
-// sayReleased says of a LoadBalancer that others' finalizers keep that it has nothing any more.
+// reportReleased clears the addresses and ports in the status of a deleted LoadBalancer that still
+// has other controllers' finalizers.
 func (r *Reconciler) sayReleased(ctx context.Context, l *clusterv1.LoadBalancer) error {
 	if len(l.Finalizers) == 0 {
 		return nil
@@ -63,7 +65,7 @@ func (r *Reconciler) sayReleased(ctx context.Context, l *clusterv1.LoadBalancer)
 	next := l.DeepCopy()
 	s := &next.Status
 	s.Addresses, s.Ports = nil, nil
-	text := diag.Sentence("it is being deleted, is served no longer and holds no address. It goes when its finalizers are taken off: " + strings.Join(l.Finalizers, ", "))
+	text := diag.Sentence("the load balancer has stopped serving and released its addresses. Deletion is waiting for finalizers: " + strings.Join(l.Finalizers, ", "))
 	for _, kind := range []string{clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
 		conditions.Set(&s.Conditions, l.Generation, kind, metav1.ConditionFalse, clusterv1.ReasonDeleting, text)
 	}

@@ -56,16 +56,16 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*ba
 	return in, nil
 }
 
-// targets notes the TargetGroups that the LoadBalancer selects.
+// resolveTargets sets in.Selection from the TargetGroups that the LoadBalancer selects.
 func (r *Reconciler) targets(ctx context.Context, in *backend.Request) error {
 	l := in.LoadBalancer
 	selector, err := translate.Selector(l)
 	if err != nil {
-		return nil // Validate says so
+		return nil // translate.Validate reports the invalid selector.
 	}
 	in.Selector, in.TargetKind = selector.String(), "TargetGroup."+v1alpha1.GroupVersion.Group
 	if in.Resolved, _ = translate.Resolved(l, in.Class, in.Tenant); in.Resolved != "" {
-		members, _ := in.Resolved.Selector(l) // the controller of members says what is wrong with it
+		members, _ := in.Resolved.Selector(l) // The targetsync controller reports an invalid selector.
 		in.Selector, in.TargetKind = members.String(), string(in.Resolved)
 		if in.Resolved == lifecycle.Machines {
 			in.TargetKind += "." + clusterv1.GroupVersion.Group
@@ -92,8 +92,8 @@ func (r *Reconciler) targets(ctx context.Context, in *backend.Request) error {
 	return nil
 }
 
-// barren is why no target of the groups may be sent to, where their specs are to blame; nil: one may, or
-// there is none yet. admit judges by the Tenant's quota. A group that was accepted isn't read again: there are many LoadBalancers to a group.
+// allTargetsRejected returns a problem if the groups have targets but all are invalid or over
+// quota. It does not validate accepted groups again, because many LoadBalancers can share a group.
 func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*diag.Problem, error) {
 	var first *diag.Problem
 	for i := range groups {
@@ -112,7 +112,7 @@ func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func()
 			return nil, nil
 		}
 		if first == nil {
-			first = diag.Problemf(c.Reason, "no target may be sent to: TargetGroup %s: %s", g.Name, c.Message)
+			first = diag.Problemf(c.Reason, "all targets were rejected: TargetGroup %s: %s", g.Name, c.Message)
 		}
 	}
 	return first, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics of LoadBalancers. A nil one counts nothing.
+// Metrics holds the LoadBalancer metrics. A nil Metrics records nothing.
 type Metrics struct {
 	mu     sync.Mutex
 	states map[ipam.Ref]string
@@ -18,15 +18,15 @@ type Metrics struct {
 	readySeconds  prometheus.Histogram
 }
 
-// NewMetrics registers them.
+// NewMetrics creates and registers the metrics.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		states: map[ipam.Ref]string{},
 		loadBalancers: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "fairlead_loadbalancers", Help: "LoadBalancers by the reason of their condition Ready.",
+			Name: "fairlead_loadbalancers", Help: "Number of LoadBalancers, by the reason of their Ready condition.",
 		}, []string{"reason"}),
 		readySeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fairlead_programmed_seconds", Help: "Time from a LoadBalancer's creation, to the second, until its status says Programmed.",
+			Name: "fairlead_programmed_seconds", Help: "Time in seconds from a LoadBalancer's creation until it is Programmed, accurate to one second.",
 			Buckets: prometheus.ExponentialBuckets(0.05, 2, 14),
 		}),
 	}

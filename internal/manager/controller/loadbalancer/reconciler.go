@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger   *slog.Logger
 	Client   client.Client
@@ -30,15 +30,17 @@ type Options struct {
 	// Queue lets backends and other controllers enqueue LoadBalancers.
 	Queue   *kube.Queue
 	Metrics *Metrics
-	// Events tells people about transitions of LoadBalancers that no agent made.
+	// Events records Ready transitions of LoadBalancers that no agent manages.
 	Events kube.Recorder[*clusterv1.LoadBalancer]
 	Now    func() time.Time
 }
 
-// Reconciler reconciles one LoadBalancer at a time, many at once.
+// Reconciler reconciles LoadBalancers.
 type Reconciler struct {
 	Options
-	// turns are taken by changes of a namespace's LoadBalancers.
+	// fairQueue serializes spec changes within each namespace. A change causes several API writes, so
+	// one busy tenant could otherwise starve the others. Creations, deletions and status updates do
+	// not wait.
 	turns *throttle.FairQueue[ipam.Ref]
 }
 
@@ -49,10 +51,10 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Wake reconciles a LoadBalancer soon.
+// Enqueue schedules a reconcile of a LoadBalancer.
 func (r *Reconciler) Wake(ref ipam.Ref) { r.Queue.Add(ref.Namespace, ref.Name) }
 
-// Reconcile brings one LoadBalancer as far as it can come.
+// Reconcile implements reconcile.Reconciler.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	ref := ipam.Ref{Namespace: req.Namespace, Name: req.Name}
 	l := &clusterv1.LoadBalancer{}
@@ -73,7 +75,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	over := r.turns.Take(ref.Namespace, ref, contentOf(l))
 	if over == nil {
-		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // or woken before
+		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // The fair queue may enqueue it sooner.
 	}
 	defer over()
 	in, err := r.inputs(ctx, l)
@@ -143,7 +145,8 @@ func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, statu
 	return nil
 }
 
-// prepare writes what the spec leaves to us, and the finalizer, before anything is granted.
+// prepare sets the default class and adds the finalizer. It must run before any address is
+// allocated.
 func (r *Reconciler) prepare(ctx context.Context, l *clusterv1.LoadBalancer, in *backend.Request) error {
 	old := l.DeepCopy()
 	if l.Spec.ClassName == "" && in.Class != nil {
@@ -155,7 +158,7 @@ func (r *Reconciler) prepare(ctx context.Context, l *clusterv1.LoadBalancer, in 
 	}
 	patch := client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{})
 	if err := r.Client.Patch(ctx, l, patch, client.FieldOwner(kube.FieldManager)); err != nil {
-		return fmt.Errorf("preparing LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		return fmt.Errorf("setting the class and finalizer of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	r.turns.Followed(ipam.Ref{Namespace: l.Namespace, Name: l.Name}, contentOf(l))
 	return nil
@@ -168,7 +171,8 @@ func readyReason(s *clusterv1.LoadBalancerStatus) string {
 	return ""
 }
 
-// tell makes an event of a transition, for LoadBalancers whose agent doesn't.
+// recordEvent emits an event for a change of the Ready condition. It skips LoadBalancers that an
+// agent manages, because the agent emits events on the Service.
 func (r *Reconciler) tell(l *clusterv1.LoadBalancer, reason string) {
 	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || r.Events == nil {
 		return
@@ -176,9 +180,9 @@ func (r *Reconciler) tell(l *clusterv1.LoadBalancer, reason string) {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionReady)
 	kind, message := "Warning", c.Message
 	if c.Status == metav1.ConditionTrue {
-		kind, message = "Normal", fmt.Sprintf("Served on %s.", backend.JoinAddresses(l.Status.Addresses))
+		kind, message = "Normal", fmt.Sprintf("The load balancer is serving on %s.", backend.JoinAddresses(l.Status.Addresses))
 		if len(l.Status.Addresses) == 0 {
-			message = "Somebody else manages the load balancer."
+			message = "The load balancer is managed externally."
 		}
 	}
 	r.Events.Event(l, kind, reason, message)

@@ -53,7 +53,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return nil
 }
 
-// acceptance lets through what changes a TargetGroup's membership or what was said of its targets.
+// groupUsabilityChanged passes TargetGroup updates that change its labels, whether it has a serving
+// target, or which of its targets are rejected.
 var acceptance = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)

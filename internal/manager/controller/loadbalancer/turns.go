@@ -7,14 +7,10 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// A LoadBalancer's change costs a write of the ledger, statuses, and what proxies write. So the changes of one namespace are
-// followed in turns (throttle.FairQueue): no tenant that goes on changing what is served keeps the hub from the others. What is made,
-// released or proven waits for no turn.
-
-// contentOf tells what is wanted of a LoadBalancer from what was wanted before.
+// specVersion returns a key that changes whenever the spec of l changes or l is recreated.
 func contentOf(l *clusterv1.LoadBalancer) string { return fmt.Sprint(l.UID, "/", l.Generation) }
 
-// forget drops what is remembered of a LoadBalancer that is gone, or goes.
+// forget drops the in-memory state of a deleted LoadBalancer.
 func (r *Reconciler) forget(ref ipam.Ref) {
 	r.Metrics.forget(ref)
 	r.turns.Forget(ref.Namespace, ref)

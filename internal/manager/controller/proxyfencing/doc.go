@@ -1,9 +1,11 @@
-// Package proxyfencing fences a proxy whose Cluster API Machine is gone: what it ran on doesn't exist any more.
+// Package proxyfencing sets spec.fenced on an unreachable Proxy whose Cluster API Machine was
+// deleted, so that the manager stops waiting for it.
 //
-//	silent proxy with spec.machineRef ─▶ Machine read from the API server itself ─▶ gone: spec.fenced
-//
-// A proxy that is alive is never fenced so, nor one whose Machine can't be read, or isn't known here because Cluster API
-// isn't installed. A restored hub lacks Machines, too: so none is fenced unless another of its pool serves in this hub as it
-// always was, none that this manager has never seen a Lease of, none while one of its pool serves on what it had before the
-// hub changed, and none while an AddressPool is being restored of which its pool serves addresses, by a class or by the ledger.
+// A Machine can also be missing because the hub was restored from a backup. A proxy is therefore
+// fenced only if all of the following are true:
+//   - This manager has seen its Lease, and the Lease has expired.
+//   - The API server serves Machines and confirms that this one does not exist.
+//   - Another proxy in its pool is live and has not detected a hub restore.
+//   - No proxy in its pool is frozen.
+//   - No AddressPool that its pool serves has spec.restoring set.
 package proxyfencing

@@ -20,11 +20,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// By is who fences, as spec.fenced says.
+// FencedBy is the value that this controller writes to spec.fenced.by.
 const By = "fairlead-manager"
 
-// kinds are those of Machines in the versions that a hub may serve. A version that is not named isn't looked for
-// again, where the hub's kinds were read before Cluster API was installed.
+// machineKinds returns the supported versions of the Machine kind. They are explicit because the
+// RESTMapper repeats discovery only for a specific version, and Cluster API may be installed after
+// the manager starts.
 func kinds() []schema.GroupVersionKind {
 	group := schema.GroupVersion{Group: "cluster.x-k8s.io"}
 	var out []schema.GroupVersionKind
@@ -34,22 +35,20 @@ func kinds() []schema.GroupVersionKind {
 	return out
 }
 
-// lookAgain is how often the Machine of a silent proxy is looked for.
+// pollInterval is how often the Machine of an unreachable proxy is checked.
 const lookAgain = time.Minute
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes; Reader reads from the API server itself.
+	// Client reads from the cache, and Reader from the API server.
 	Client client.Client
 	Reader client.Reader
-	// Kinds says in which version the hub serves a kind, if at all.
-	Kinds meta.RESTMapper
-	Fleet *proxytracker.Fleet
-	// PoolsServedBy names the AddressPools of which a pool of proxies serves addresses as the ledger says.
+	Kinds  meta.RESTMapper
+	Fleet  *proxytracker.Fleet
+	// PoolsServedBy returns the AddressPools that have addresses allocated to a proxy pool.
 	PoolsServedBy func(proxyPool string) []string
-	// Events tells people about Proxies.
-	Events kube.Recorder[*v1alpha1.Proxy]
+	Events        kube.Recorder[*v1alpha1.Proxy]
 }
 
 // Reconciler reconciles Proxies that have a Machine.
@@ -58,7 +57,7 @@ type Reconciler struct {
 	Queue *kube.Queue
 }
 
-// New returns a reconciler that hears of changes in the fleet.
+// New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}}
 	o.Fleet.Subscribe(func(c proxytracker.Change) {
@@ -80,7 +79,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	if p.Spec.MachineRef == nil || r.Fleet.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Fleet.Pool(p.Spec.Pool)) {
-		return reconcile.Result{}, nil // the fleet wakes us when that changes
+		return reconcile.Result{}, nil // The proxy tracker enqueues the Proxy when this changes.
 	}
 	again := reconcile.Result{RequeueAfter: lookAgain}
 	if restoring, err := r.restoring(ctx, p.Spec.Pool); err != nil || restoring {
@@ -90,20 +89,21 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil || !gone {
 		return again, err
 	}
-	reason := fmt.Sprintf("It is silent, and its Machine %s/%s is gone.", p.Spec.MachineRef.Namespace, p.Spec.MachineRef.Name)
+	reason := fmt.Sprintf("The proxy is unreachable and its Machine %s/%s no longer exists.", p.Spec.MachineRef.Namespace, p.Spec.MachineRef.Name)
 	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: By, Reason: reason})
 	if err != nil || !wrote {
 		return reconcile.Result{}, err
 	}
-	r.Logger.Warn("a proxy is fenced: its machine is gone", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
+	r.Logger.Warn("fenced proxy because its Machine no longer exists", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
 	}
 	return reconcile.Result{}, nil
 }
 
-// mayFence says whether what is known of the proxies of its pool lets a silent one be fenced. Where a whole pool is silent, or
-// its hub has changed under it, a Machine that is missing was more likely lost by the hub than deleted.
+// mayFence reports whether the named proxy is unreachable while its pool is otherwise working. If
+// the whole pool is unreachable or has detected a hub restore, the Machine was more likely lost in
+// the restore than deleted.
 func mayFence(name string, pool []*ack.Proxy) bool {
 	silent, witness := false, false
 	for _, v := range pool {
@@ -120,8 +120,9 @@ func mayFence(name string, pool []*ack.Proxy) bool {
 	return silent && witness
 }
 
-// restoring says whether an AddressPool of which a pool of proxies serves addresses, by a class or by the ledger, is being
-// restored, as a person says: then Machines may be yet to come, too. Where no class names the pool of proxies, classes may be, and each AddressPool counts.
+// isRestoring reports whether an AddressPool that the proxy pool serves has spec.restoring set, in
+// which case Machines may not be restored yet. If no class uses the proxy pool, classes may be
+// missing too, so every AddressPool counts.
 func (r *Reconciler) restoring(ctx context.Context, proxyPool string) (bool, error) {
 	pools, classes := &v1alpha1.AddressPoolList{}, &v1alpha1.LoadBalancerClassList{}
 	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {
@@ -145,7 +146,8 @@ func (r *Reconciler) restoring(ctx context.Context, proxyPool string) (bool, err
 	return slices.ContainsFunc(pools.Items, func(p v1alpha1.AddressPool) bool { return p.Spec.Restoring && (!known || serves[p.Name]) }), nil
 }
 
-// gone says whether a Machine doesn't exist, by the API server's own word. Where Machines can't be listed, nothing is known.
+// isMachineDeleted reports whether the API server confirms that a Machine does not exist. It
+// returns false if Machines cannot be listed.
 func (r *Reconciler) gone(ctx context.Context, machine types.NamespacedName) (bool, error) {
 	served, err := r.served()
 	if err != nil || served.Empty() {
@@ -160,21 +162,22 @@ func (r *Reconciler) gone(ctx context.Context, machine types.NamespacedName) (bo
 	} else if err == nil {
 		return false, nil
 	}
-	// A kind that is not served any more isn't found either.
+	// Get also returns NotFound if the CRD was removed. A successful List rules that out.
 	if err := r.Reader.List(ctx, list, client.InNamespace(machine.Namespace), client.Limit(1)); err != nil {
 		return false, fmt.Errorf("listing Machines of namespace %s: %w", machine.Namespace, err)
 	}
 	return true, nil
 }
 
-// served is the kind of Machines as the hub serves them; empty: it doesn't.
+// servedMachineKind returns the version of the Machine kind that the hub serves, or the zero value
+// if there is none.
 func (r *Reconciler) served() (schema.GroupVersionKind, error) {
 	for _, k := range kinds() {
 		switch _, err := r.Kinds.RESTMapping(k.GroupKind(), k.Version); {
 		case err == nil:
 			return k, nil
 		case !meta.IsNoMatchError(err):
-			return schema.GroupVersionKind{}, fmt.Errorf("looking for Machines: %w", err)
+			return schema.GroupVersionKind{}, fmt.Errorf("discovering the Machine API: %w", err)
 		}
 	}
 	return schema.GroupVersionKind{}, nil

@@ -32,48 +32,48 @@ func TestWhoMayBeFenced(t *testing.T) {
 		pool []*ack.Proxy
 		may  bool
 	}{
-		"another serves":                        {[]*ack.Proxy{dead, plain}, true},
-		"it is alone":                           {[]*ack.Proxy{dead}, false},
-		"all are silent":                        {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Live = false })}, false},
-		"the other starts":                      {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Reported = false })}, false},
-		"the other is fenced":                   {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Out = true })}, false},
-		"the other is yet to be heard of":       {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Renewed = false })}, false},
-		"the other's hub has changed":           {[]*ack.Proxy{dead, serving(frozen)}, false},
-		"a third one's hub has changed":         {[]*ack.Proxy{dead, plain, serving(frozen)}, false},
-		"the other waits for an agent":          {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, false},
-		"a third one waits for an agent":        {[]*ack.Proxy{dead, plain, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, true},
-		"it serves on what it had":              {[]*ack.Proxy{{Name: "dead", HubChanged: v1alpha1.ReasonHubRestored}, plain}, false},
-		"it lives":                              {[]*ack.Proxy{{Name: "dead", Live: true, Renewed: true}, plain}, false},
-		"it is fenced":                          {[]*ack.Proxy{{Name: "dead", Out: true}, plain}, false},
-		"it is not of the pool that it said of": {[]*ack.Proxy{plain}, false},
+		"healthy peer":                   {[]*ack.Proxy{dead, plain}, true},
+		"no peer":                        {[]*ack.Proxy{dead}, false},
+		"peer unreachable":               {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Live = false })}, false},
+		"peer starting":                  {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Reported = false })}, false},
+		"peer fenced":                    {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Out = true })}, false},
+		"peer has not renewed its Lease": {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Renewed = false })}, false},
+		"peer frozen":                    {[]*ack.Proxy{dead, serving(frozen)}, false},
+		"second peer frozen":             {[]*ack.Proxy{dead, plain, serving(frozen)}, false},
+		"peer waits for an agent":        {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, false},
+		"second peer waits for an agent": {[]*ack.Proxy{dead, plain, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, true},
+		"proxy frozen":                   {[]*ack.Proxy{{Name: "dead", HubChanged: v1alpha1.ReasonHubRestored}, plain}, false},
+		"proxy live":                     {[]*ack.Proxy{{Name: "dead", Live: true, Renewed: true}, plain}, false},
+		"proxy already fenced":           {[]*ack.Proxy{{Name: "dead", Out: true}, plain}, false},
+		"proxy not in the pool":          {[]*ack.Proxy{plain}, false},
 	} {
 		if may := mayFence("dead", c.pool); may != c.may {
-			t.Errorf("%s: %v", name, may)
+			t.Errorf("%s: mayFence() = %v, want %v", name, may, c.may)
 		}
 	}
 }
 
-// classOf is one that a pool of proxies serves with the addresses of one pool.
+// classOf returns a class spec with the given proxy pool and AddressPool.
 func classOf(proxies, addresses string) *v1alpha1.LoadBalancerClassSpec {
 	return &v1alpha1.LoadBalancerClassSpec{AddressPools: []string{addresses}, Proxy: &v1alpha1.ClassProxy{Pool: proxies}}
 }
 
-// A hub that was put together again has the Proxies, and no Machines yet.
+// A partially restored hub can have Proxies but no Machines yet.
 func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
 	for name, c := range map[string]struct {
 		heard, restoring, machine, fenced bool
 		class                             *v1alpha1.LoadBalancerClassSpec
-		ledger                            []string // the AddressPools of which it serves addresses
+		ledger                            []string // The AddressPools with addresses allocated to the proxy pool.
 	}{
-		"gone":                       {heard: true, fenced: true},
-		"there":                      {heard: true, machine: true},
-		"without a Lease":            {},
-		"while a pool is restored":   {heard: true, restoring: true},
-		"while its pool is restored": {heard: true, restoring: true, class: classOf("edge", "public")},
-		"while another is restored":  {heard: true, restoring: true, class: classOf("edge", "private"), fenced: true},
-		"while others' is restored":  {heard: true, restoring: true, class: classOf("core", "public")},
-		"without a Lease, and there": {machine: true},
-		"while one of the ledger is": {heard: true, restoring: true, class: classOf("edge", "private"), ledger: []string{"public"}},
+		"gone":                                   {heard: true, fenced: true},
+		"there":                                  {heard: true, machine: true},
+		"without a Lease":                        {},
+		"restoring, no class":                    {heard: true, restoring: true},
+		"restoring the class's pool":             {heard: true, restoring: true, class: classOf("edge", "public")},
+		"restoring an unrelated pool":            {heard: true, restoring: true, class: classOf("edge", "private"), fenced: true},
+		"restoring, no class for the proxy pool": {heard: true, restoring: true, class: classOf("core", "public")},
+		"Machine exists, no Lease":               {machine: true},
+		"restoring a pool with allocations":      {heard: true, restoring: true, class: classOf("edge", "private"), ledger: []string{"public"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			kind := kinds()[0]
@@ -119,7 +119,7 @@ func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
 			}
 			p := &v1alpha1.Proxy{}
 			if err := hub.Get(t.Context(), key, p); err != nil || (p.Spec.Fenced != nil) != c.fenced {
-				t.Errorf("fenced: %+v, %v", p.Spec.Fenced, err)
+				t.Errorf("got spec.fenced %+v, error %v, want fenced = %v", p.Spec.Fenced, err, c.fenced)
 			}
 		})
 	}

@@ -7,5 +7,5 @@ import (
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	return m.AddController("machine", r, 1, m.Kind(&v1alpha1.Proxy{}, nil, setup.ContentChanged), m.Barrier(r.Queue, nil))
+	return m.AddController("proxyfencing", r, 1, m.Kind(&v1alpha1.Proxy{}, nil, setup.ContentChanged), m.Barrier(r.Queue, nil))
 }

@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// States of a member.
+// These are the states of a target that is not active.
 const (
 	waiting   = "waiting"
 	adding    = "adding"
@@ -24,23 +24,23 @@ const (
 	drained   = "drained"
 )
 
-// facts are all that a TargetGroup's status is made from.
+// statusInputs holds the inputs for a TargetGroup's status.
 type facts struct {
 	group   *v1alpha1.TargetGroup
 	tenant  *v1alpha1.Tenant
 	version ack.Version
-	// since is at which version each target was first seen as it stands now, by its UID; nil: the group was made from neither Machines nor Nodes.
+	// targetVersions maps each target's UID to the resource version at which it last changed. It is
+	// nil unless the group was generated from Machines or Nodes.
 	since map[string]ack.Version
-	// apart is the LoadBalancer that alone says what becomes of the targets; "": proxies say.
+	// delegatedTo names the group's LoadBalancer if its backend does not use proxies.
 	apart string
-	// admission is what the Tenant's quota leaves out of its namespace.
+	// admission identifies the targets that exceed the Tenant's quota.
 	admission translate.Admission
-	// proxies of the pools that send to the group, sorted by name.
+	// proxies lists the proxies that may send traffic to the group, sorted by name.
 	proxies []*ack.Proxy
 	now     metav1.Time
 }
 
-// describe returns the status that the facts make.
 func describe(f facts) v1alpha1.TargetGroupStatus {
 	s := *f.group.Status.DeepCopy()
 	old := map[string]v1alpha1.MemberStatus{}
@@ -68,7 +68,7 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 	set := conditions.Setter(&s.Conditions, f.group.Generation)
 	active := len(f.group.Spec.Targets) - len(s.Targets)
 	if problems := translate.ValidateTargetGroup(f.group, f.tenant, f.admission); len(problems) > 0 {
-		// Nobody can say that of targets that are left out.
+		// Proxies do not report on rejected targets, which must not count as active.
 		active = min(active, translate.Sendable(f.group, f.tenant, f.admission))
 		var lines []string
 		for _, p := range problems {
@@ -88,20 +88,20 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 	switch {
 	case len(sick) > 0:
 		slices.Sort(sick)
-		message := "These fail their check"
+		message := "These targets fail their health check"
 		if byPort != "" {
-			message += " at the port of one Service at least"
+			message += " on at least one Service's node port"
 		}
 		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonMembersUnhealthy, diag.Message(message+": "+strings.Join(sick, ", ")+"."))
 	case byPort != "":
-		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, diag.Message("Checked otherwise than by kube-proxy's health: "+byPort+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, diag.Message("Nodes are health checked on each Service's node port instead of kube-proxy's health endpoint: "+byPort+"."))
 	default:
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}
 	return s
 }
 
-// member says what is not plain about target i; an empty State: nothing.
+// targetStatus returns the status of target i. State is empty if the target is active.
 func member(f facts, i int) v1alpha1.MemberStatus {
 	t := &f.group.Spec.Targets[i]
 	m := v1alpha1.MemberStatus{Name: t.Name, UID: t.UID}
@@ -129,7 +129,7 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 		return m
 	}
 	if f.admission.LeavesOut(f.group, i) {
-		m.State, m.Message = waiting, "The target is beyond the Tenant's quota."
+		m.State, m.Message = waiting, "The target exceeds the Tenant's quota."
 		return m
 	}
 	if address == "" {
@@ -166,14 +166,14 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 	switch {
 	case len(said[v1alpha1.ReportedUnhealthy]) > 0:
 		m.State = unhealthy
-		m.Message = diag.Message(fmt.Sprintf("Found so by %d of %d proxies: %s.", len(said[v1alpha1.ReportedUnhealthy]), live, strings.Join(said[v1alpha1.ReportedUnhealthy], "; ")))
+		m.Message = diag.Message(fmt.Sprintf("The health check fails on %d of %d proxies: %s.", len(said[v1alpha1.ReportedUnhealthy]), live, strings.Join(said[v1alpha1.ReportedUnhealthy], "; ")))
 	case len(said[v1alpha1.ReportedUnchecked]) > 0:
-		m.State, m.Message = adding, diag.Message("Not checked yet: "+strings.Join(said[v1alpha1.ReportedUnchecked], "; ")+".")
+		m.State, m.Message = adding, diag.Message("Waiting for the first health check: "+strings.Join(said[v1alpha1.ReportedUnchecked], "; ")+".")
 	}
 	return m
 }
 
-// entries are what a proxy reports of a target.
+// entries returns the entries for t in the proxy's report.
 func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedMember {
 	r := p.Reports[g.Namespace]
 	if r == nil {

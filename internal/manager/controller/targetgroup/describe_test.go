@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Nodes that have no Pod of a Service with externalTrafficPolicy Local fail its check: that is as it should be, and no matter of
-// the nodes.
+// With externalTrafficPolicy Local, Nodes without a Pod fail the Service's health check by design.
+// That must not mark them unhealthy in the shared TargetGroup.
 func TestACheckOfOneLoadBalancerIsNotTheTargetGroups(t *testing.T) {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g"}}
 	g.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256, Path: "/healthz"}
@@ -25,8 +25,8 @@ func TestACheckOfOneLoadBalancerIsNotTheTargetGroups(t *testing.T) {
 		members []v1alpha1.ReportedMember
 		want    string
 	}{
-		{"neither has a Pod of one Service", []v1alpha1.ReportedMember{fails("u1", "10.0.0.1", "HTTP:32000/healthz"), fails("u2", "10.0.0.2", "HTTP:32000/healthz")}, "2/2"},
-		{"one is down", []v1alpha1.ReportedMember{fails("u1", "10.0.0.1", "HTTP:10256/healthz"), fails("u1", "10.0.0.1", "HTTP:32000/healthz")}, "1/2"},
+		{"no local Pods", []v1alpha1.ReportedMember{fails("u1", "10.0.0.1", "HTTP:32000/healthz"), fails("u2", "10.0.0.2", "HTTP:32000/healthz")}, "2/2"},
+		{"one Node down", []v1alpha1.ReportedMember{fails("u1", "10.0.0.1", "HTTP:10256/healthz"), fails("u1", "10.0.0.1", "HTTP:32000/healthz")}, "1/2"},
 	} {
 		r := &v1alpha1.ProxyReport{Members: c.members}
 		s := describe(facts{group: g, proxies: []*ack.Proxy{{Name: "edge-1", Live: true, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}}, now: metav1.Now()})
@@ -37,9 +37,8 @@ func TestACheckOfOneLoadBalancerIsNotTheTargetGroups(t *testing.T) {
 	}
 }
 
-// Nodes without kube-proxy are checked at their nodePorts: the condition says so, and why.
 func TestChecksByPortAreSaid(t *testing.T) {
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g", Annotations: map[string]string{v1alpha1.AnnotationCheckedByPort: "nobody listens"}}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g", Annotations: map[string]string{v1alpha1.AnnotationCheckedByPort: "kube-proxy not detected"}}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}}
 	for _, c := range []struct {
 		name   string
@@ -48,10 +47,10 @@ func TestChecksByPortAreSaid(t *testing.T) {
 		reason string
 		says   string
 	}{
-		{"all pass", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "", v1alpha1.ReasonCheckedByPort, "nobody listens"},
-		{"one fails", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "TCP:31000", v1alpha1.ReasonMembersUnhealthy, "at the port of one Service at least: n1"},
-		{"an annotation alone means nothing", clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256, Path: "/healthz"}, "", clusterv1.ReasonAsExpected, ""},
-		{"nor with another check", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 80}, "", clusterv1.ReasonAsExpected, ""},
+		{"all pass", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "", v1alpha1.ReasonCheckedByPort, "kube-proxy not detected"},
+		{"one fails", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "TCP:31000", v1alpha1.ReasonMembersUnhealthy, "on at least one Service's node port: n1"},
+		{"annotation with an HTTP check", clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256, Path: "/healthz"}, "", clusterv1.ReasonAsExpected, ""},
+		{"annotation with a fixed port", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 80}, "", clusterv1.ReasonAsExpected, ""},
 	} {
 		g.Spec.HealthCheck = &c.check
 		r := &v1alpha1.ProxyReport{}

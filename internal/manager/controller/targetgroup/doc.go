@@ -1,15 +1,13 @@
-// Package targetgroup turns what proxies report about members into the status
-// of their TargetGroup, once for all LoadBalancers: who is not plainly active,
-// and why. It is written at most once a second.
+// Package targetgroup aggregates the proxies' reports into the status of each TargetGroup, at most
+// once a second. The status lists only the targets that are not active:
 //
-//	a target            is       when
-//	without an address  waiting
-//	Serving             adding   a live proxy has not checked it yet
-//	Serving             unhealthy  a live proxy finds it so; the message says which
-//	Draining            draining a proxy that serves it has not reported it gone
-//	Draining            drained  all of them have (proof.JudgeRemoved)
+//	waiting    The target has no address or exceeds the quota.
+//	adding     A live proxy has not health checked it yet.
+//	unhealthy  It fails the health check on a live proxy.
+//	draining   A proxy has not confirmed its removal.
+//	drained    All proxies have confirmed its removal.
 //
-// Of groups that were made from Machines it says the same as their LoadBalancer does: a target is active once a live proxy has
-// applied it as it stands and finds it healthy, whatever another one says, and no other target's change voids what was said of it.
-// Where a class has no proxies, the LoadBalancer alone says when a Machine is removed.
+// Groups generated from Machines or Nodes use the same rule as their LoadBalancer: a target is
+// active once any live proxy has applied its latest change and finds it healthy. If the class does
+// not use proxies, only the LoadBalancer's status reports when a target is drained.
 package targetgroup

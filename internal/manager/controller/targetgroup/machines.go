@@ -16,21 +16,22 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ofMembers says that a group was made from Machines or Nodes, of which each is waited for by itself.
+// isGenerated reports whether g was generated from Machines or Nodes.
 func ofMembers(g *v1alpha1.TargetGroup) bool {
 	return rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
 }
 
-// pinned is since when a target stands in its group as it does now.
+// targetVersion records the TargetGroup resource version at which a target last changed.
 type pinned struct {
 	content string
 	version ack.Version
-	// generation in which it was last seen.
+	// generation is the TargetGroup generation in which the target was last seen.
 	generation int64
 }
 
-// since says at which version each target of a group was first seen as it stands there now, and forgets those that aren't
-// there any more. Another target's change doesn't move it: what proxies said of this one holds.
+// updateTargetVersions returns the resource version at which each target of g last changed, by UID,
+// and forgets removed targets. Tracking each target separately keeps the proxies' reports about it
+// valid when other targets change.
 func (r *Reconciler) since(g *v1alpha1.TargetGroup) map[string]ack.Version {
 	version := r.Versions.Of(g)
 	out := map[string]ack.Version{}
@@ -42,7 +43,7 @@ func (r *Reconciler) since(g *v1alpha1.TargetGroup) map[string]ack.Version {
 		content := fmt.Sprint(g.Drains(i), t.Addresses)
 		p, ok := r.pins[g.UID][t.UID]
 		if !ok || p.content != content || p.version > version || g.Generation > p.generation+1 {
-			p.version = version // what was between two generations that weren't seen one after the other isn't known
+			p.version = version // The target changed, or may have in a generation that was missed.
 		}
 		p.content, p.generation = content, g.Generation
 		next[t.UID], out[t.UID] = p, p.version
@@ -54,8 +55,8 @@ func (r *Reconciler) since(g *v1alpha1.TargetGroup) map[string]ack.Version {
 	return out
 }
 
-// machine says what is not plain about a target that is a Machine, and serves: it is active once a live proxy sends to it and
-// finds it healthy, whatever another one says.
+// generatedTargetState returns the state of a serving Machine or Node. The state is empty, meaning
+// active, once any live proxy has applied the target and finds it healthy.
 func machine(f facts, t *v1alpha1.Target, address string) (state, message string) {
 	sight := rules.Look(rules.Asked{Removal: ack.Removal{
 		Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.since[t.UID],
@@ -64,14 +65,15 @@ func machine(f facts, t *v1alpha1.Target, address string) (state, message string
 	case sight.Healthy > 0:
 		return "", ""
 	case sight.Unhealthy > 0:
-		return unhealthy, diag.Message(fmt.Sprintf("Found so by %d of %d live proxies: %s.", sight.Unhealthy, sight.Live, strings.TrimSuffix(sight.Why, ".")))
+		return unhealthy, diag.Message(fmt.Sprintf("The health check fails on %d of %d live proxies: %s.", sight.Unhealthy, sight.Live, strings.TrimSuffix(sight.Why, ".")))
 	case sight.Live == 0:
-		return adding, "No live proxy has a word on it."
+		return adding, "No live proxy has reported on the target."
 	}
-	return adding, "No live proxy sends to it and has checked it yet."
+	return adding, "No live proxy has applied and health checked the target yet."
 }
 
-// apart names the LoadBalancer that alone says what becomes of a group's Machines or Nodes, for no proxies of ours send to them; "": proxies say.
+// delegatedTo returns the name of a generated group's LoadBalancer if its backend does not use
+// proxies, and "" otherwise.
 func (r *Reconciler) apart(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
 	if !ofMembers(g) {
 		return "", nil
@@ -86,29 +88,30 @@ func (r *Reconciler) apart(ctx context.Context, g *v1alpha1.TargetGroup) (string
 	}
 	switch {
 	case client.IgnoreNotFound(err) != nil:
-		return "", fmt.Errorf("reading the LoadBalancer of TargetGroup %s/%s, and its class: %w", g.Namespace, g.Name, err)
+		return "", fmt.Errorf("reading the LoadBalancer and class of TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
 	case err != nil, translate.BackendOfClass(class).Type == translate.BackendProxy:
 		return "", nil
 	}
 	return l.Name, nil
 }
 
-// told is what is not plain about a target of which its LoadBalancer alone says what becomes of it.
+// delegatedTargetState returns the state of target i when the backend does not use proxies.
 func told(f facts, i int) (state, message string) {
 	t := &f.group.Spec.Targets[i]
 	switch {
 	case f.group.Drains(i):
-		return draining, fmt.Sprintf("The status of LoadBalancer %s says when it is removed.", f.apart)
+		return draining, fmt.Sprintf("See the status of LoadBalancer %s for the progress of the drain.", f.apart)
 	case t.Ready != nil && !*t.Ready:
 		if f.group.Labels[v1alpha1.LabelGeneratedFrom] == string(rules.Nodes) {
-			return unhealthy, "Its Node isn't ready."
+			return unhealthy, "The Node is not ready."
 		}
-		return unhealthy, "Its Cluster says that it isn't ready."
+		return unhealthy, "The Machine is not ready."
 	}
 	return "", ""
 }
 
-// waits notes whether proxies are waited for in a group of Machines, which then looks at whatever they say.
+// trackWaiting records whether a generated group has targets that are being added or drained. Such
+// a group is reconciled on every proxy change.
 func (r *Reconciler) waits(g *v1alpha1.TargetGroup, s *v1alpha1.TargetGroupStatus) {
 	of := types.NamespacedName{Namespace: g.Namespace, Name: g.Name}
 	waits := ofMembers(g) && slices.ContainsFunc(s.Targets, func(m v1alpha1.MemberStatus) bool { return m.State == adding || m.State == draining })

@@ -10,8 +10,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Of Machines a group says who is active by the rule of members: a live proxy has applied the target as it stands, and finds it
-// healthy. Whoever reads that alone may go by it.
 func TestMachinesAreActiveByTheRuleOfMembers(t *testing.T) {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "g", UID: "g", Labels: map[string]string{v1alpha1.LabelGeneratedFrom: "Machine"}}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}}}
@@ -26,13 +24,13 @@ func TestMachinesAreActiveByTheRuleOfMembers(t *testing.T) {
 		proxies     []*ack.Proxy
 		state, says string
 	}{
-		"no proxy":              {nil, adding, "No live proxy"},
-		"not applied":           {[]*ack.Proxy{proxy("p", 6)}, adding, "yet"},
-		"not checked":           {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnchecked)}, adding, "yet"},
-		"applied and healthy":   {[]*ack.Proxy{proxy("p", 7)}, "", ""},
-		"fails":                 {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnhealthy)}, unhealthy, "p:"},
-		"one is outvoted":       {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnhealthy), proxy("q", 7)}, "", ""},
-		"one has yet to follow": {[]*ack.Proxy{proxy("p", 6), proxy("q", 7)}, "", ""},
+		"no proxy":             {nil, adding, "No live proxy"},
+		"not applied":          {[]*ack.Proxy{proxy("p", 6)}, adding, "yet"},
+		"not checked":          {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnchecked)}, adding, "yet"},
+		"applied and healthy":  {[]*ack.Proxy{proxy("p", 7)}, "", ""},
+		"fails":                {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnhealthy)}, unhealthy, "p:"},
+		"healthy on one proxy": {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnhealthy), proxy("q", 7)}, "", ""},
+		"one proxy lags":       {[]*ack.Proxy{proxy("p", 6), proxy("q", 7)}, "", ""},
 	} {
 		s := describe(facts{group: g, version: 9, since: map[string]ack.Version{"a": 7}, proxies: c.proxies, now: metav1.Now()})
 		got := v1alpha1.MemberStatus{}
@@ -45,7 +43,6 @@ func TestMachinesAreActiveByTheRuleOfMembers(t *testing.T) {
 	}
 }
 
-// Where no proxies send, a group of Machines never says that one is drained: its LoadBalancer does.
 func TestMachinesWithoutProxiesAreTheirLoadBalancers(t *testing.T) {
 	no := false
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "g", UID: "g"}}
@@ -59,7 +56,7 @@ func TestMachinesWithoutProxiesAreTheirLoadBalancers(t *testing.T) {
 	}
 }
 
-// What proxies said of one Machine holds while another one comes or goes; what nobody saw in between proves nothing.
+// A target keeps its version when other targets change, unless the controller missed a generation.
 func TestAnotherMachinesChangeVoidsNoProof(t *testing.T) {
 	r := &Reconciler{Versions: kube.NewVersions()}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{UID: "g", Generation: 1, ResourceVersion: "5"}}
@@ -76,13 +73,13 @@ func TestAnotherMachinesChangeVoidsNoProof(t *testing.T) {
 		got    map[string]ack.Version
 		wa, wb ack.Version
 	}{
-		{"the first", has("5", 1, a), 5, 0},
-		{"another one comes", has("6", 2, a, b), 5, 6},
-		{"the first leaves", has("7", 3, leaves, b), 7, 6},
+		{"a is added", has("5", 1, a), 5, 0},
+		{"b is added", has("6", 2, a, b), 5, 6},
+		{"a drains", has("7", 3, leaves, b), 7, 6},
 		{"a status is written", has("8", 3, leaves, b), 7, 6},
-		{"generations that nobody saw", has("11", 6, leaves, b), 11, 11},
-		{"the other one goes", has("12", 7, leaves), 11, 0},
-		{"it comes back", has("13", 8, leaves, b), 11, 13},
+		{"generations are missed", has("11", 6, leaves, b), 11, 11},
+		{"b is removed", has("12", 7, leaves), 11, 0},
+		{"b is added again", has("13", 8, leaves, b), 11, 13},
 	} {
 		if step.got["a"] != step.wa || step.got["b"] != step.wb {
 			t.Errorf("%s: %v, want a at %d and b at %d", step.what, step.got, step.wa, step.wb)
@@ -90,6 +87,6 @@ func TestAnotherMachinesChangeVoidsNoProof(t *testing.T) {
 	}
 	r.Forget(g)
 	if len(r.pins) > 0 {
-		t.Errorf("still remembered: %v", r.pins)
+		t.Errorf("got versions %v after Forget, want none", r.pins)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// bench has the groups of a Tenant, and a reconciler that looks at them until it has no more to say.
+// fixture runs a Reconciler on the TargetGroups of one Tenant.
 type bench struct {
 	*testing.T
 	client.Client
@@ -28,7 +28,7 @@ type bench struct {
 	queue workqueue.TypedRateLimitingInterface[reconcile.Request]
 }
 
-// hurried is a queue that has nobody wait.
+// immediateQueue is a work queue that ignores delays.
 type hurried struct {
 	workqueue.TypedRateLimitingInterface[reconcile.Request]
 }
@@ -61,7 +61,7 @@ func (b *bench) must(err error) {
 	}
 }
 
-// bound sets the quota of targets, and looks at one group of the Tenant.
+// setQuota sets the Tenant's target quota and reconciles the named group.
 func (b *bench) bound(n int32, look string) {
 	b.Helper()
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "prod"}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
@@ -76,7 +76,7 @@ func (b *bench) bound(n int32, look string) {
 	b.look(look)
 }
 
-// has writes a group, without targets deletes it, and looks at it.
+// setGroup creates or updates a group, or deletes it if there are no targets, and reconciles it.
 func (b *bench) has(name string, targets ...string) {
 	b.Helper()
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: name}}
@@ -97,13 +97,13 @@ func (b *bench) has(name string, targets ...string) {
 	b.look(name)
 }
 
-// look reconciles a group, and then whatever that wakes.
+// reconcileAll enqueues a group and reconciles until the queue is empty.
 func (b *bench) look(name string) {
 	b.Helper()
 	b.Queue.Add("prod", name)
 	for n := 0; b.queue.Len() > 0; n++ {
 		if n > 50 {
-			b.Fatal("it goes on and on")
+			b.Fatal("queue is not empty after 50 reconciles")
 		}
 		key, _ := b.queue.Get()
 		_, err := b.Reconcile(b.Context(), key)
@@ -112,7 +112,8 @@ func (b *bench) look(name string) {
 	}
 }
 
-// says checks who is within, and whom the condition names as left out.
+// expectQuota checks which targets of a group are within the quota and which are reported as
+// exceeding it.
 func (b *bench) says(name, within, out string) {
 	b.Helper()
 	g := &v1alpha1.TargetGroup{}
@@ -129,11 +130,10 @@ func (b *bench) says(name, within, out string) {
 		ok = ok && c.Reason == clusterv1.ReasonQuotaExceeded && strings.Contains(c.Message, `"`+x+`"`)
 	}
 	if !ok {
-		b.Errorf("%s: within %q, %+v; want %q, without %q", name, got, c, within, out)
+		b.Errorf("%s: got %q within quota and condition %+v, want %q within and %q over quota", name, got, c, within, out)
 	}
 }
 
-// A Tenant's groups say which targets are beyond its quota, and are looked at when another group makes room.
 func TestGroupsSayWhatIsBeyondTheQuota(t *testing.T) {
 	b := newBench(t)
 	b.bound(3, "none")
@@ -143,12 +143,12 @@ func TestGroupsSayWhatIsBeyondTheQuota(t *testing.T) {
 	b.says("nodes-0", "n2 n3 n4", "")
 	b.has("nodes-0", "n1", "n2", "n3", "n4")
 	b.says("nodes-0", "n2 n3 n4", "n1")
-	b.bound(1, "nodes-0") // nothing that is served goes
+	b.bound(1, "nodes-0") // Lowering the quota does not evict targets.
 	b.says("nodes-0", "n2 n3 n4", "n1")
 	b.says("local", "n2 n3", "")
 	b.has("more", "n5")
 	b.says("more", "", "n5")
-	b.bound(4, "more") // there is room for one, of the group that is first by name
+	b.bound(4, "more") // The free slot goes to the first group by name.
 	b.says("nodes-0", "n2 n3 n4", "n1")
 	b.says("more", "n5", "")
 	b.has("more")

@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Pause is the least time between a report and the status that it changes.
+// StatusDelay is how long a status update is delayed in order to batch proxy reports.
 const Pause = time.Second
 
 // Reconciler reconciles TargetGroups.
@@ -31,13 +31,14 @@ type Reconciler struct {
 	Now      func() time.Time
 
 	mu sync.Mutex
-	// pins of the targets of groups of Machines and Nodes, by the UIDs of both.
+	// targetVersions is keyed by group UID and then target UID. It only covers generated groups.
 	pins map[types.UID]map[string]pinned
-	// waiting are the groups of Machines and Nodes that wait for proxies.
+	// waiting holds the generated groups that wait for proxies.
 	waiting map[types.NamespacedName]struct{}
 }
 
-// FleetChanged writes the groups that proxies reported on soon, and those of Machines and Nodes that wait for proxies.
+// ProxiesChanged schedules a status update for the groups whose reports changed and those that wait
+// for proxies.
 func (r *Reconciler) FleetChanged(c proxytracker.Change) {
 	for key := range c.TargetGroups {
 		r.Queue.AddAfter(key.Namespace, key.Name, Pause)
@@ -52,7 +53,7 @@ func (r *Reconciler) FleetChanged(c proxytracker.Change) {
 	}
 }
 
-// Forget drops what is remembered of a group that is gone.
+// Forget drops the state of a deleted TargetGroup.
 func (r *Reconciler) Forget(g *v1alpha1.TargetGroup) {
 	r.Versions.Forget(g)
 	r.mu.Lock()
@@ -68,7 +69,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if client.IgnoreNotFound(err) != nil {
 			return reconcile.Result{}, fmt.Errorf("reading TargetGroup %s: %w", req, err)
 		}
-		_, _, err = r.admit(ctx, req.NamespacedName) // there may be room now
+		_, _, err = r.admit(ctx, req.NamespacedName) // The deletion may have freed quota for other groups.
 		return reconcile.Result{}, err
 	}
 	if g.DeletionTimestamp != nil {
@@ -97,14 +98,15 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	for _, m := range next.Status.Targets {
 		if m.State == draining && f.apart == "" {
-			// A proxy that says no more than how far it has come is heard with its next Lease.
+			// Poll, because a proxy may confirm the drain only through its next Lease renewal.
 			return reconcile.Result{RequeueAfter: 10 * time.Second}, nil
 		}
 	}
 	return reconcile.Result{}, nil
 }
 
-// admit judges what the Tenant of a group's namespace may have, and looks soon at the other groups there whose status says otherwise.
+// admit applies the Tenant's target quota to a group's namespace, and enqueues the other groups
+// whose status.withinQuota is outdated.
 func (r *Reconciler) admit(ctx context.Context, of types.NamespacedName) (*v1alpha1.Tenant, translate.Admission, error) {
 	tenant, err := kube.TenantOf(ctx, r.Client, of.Namespace)
 	if err != nil {
@@ -122,15 +124,15 @@ func (r *Reconciler) admit(ctx context.Context, of types.NamespacedName) (*v1alp
 	return tenant, a, nil
 }
 
-// Proxies are those that may have connections to the group's targets, sorted by name.
+// Proxies returns the proxies that may have connections to the group's targets, sorted by name.
 func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
 	return r.proxies(ctx, g)
 }
 
-// proxies are those that may have connections to the group's targets, sorted by name: those of the pools of all classes
-// whose LoadBalancers send to it, and, for connections that outlive their LoadBalancer, those of the pools of all
-// addresses that the namespace still holds, and those that say so. Whoever serves on what it had before the hub changed is asked, too, or
-// may yet say so.
+// proxies returns the proxies of every LoadBalancer that selects g, and those that report draining
+// connections to it. Connections can outlive their LoadBalancer, so during a drain it also includes
+// the proxies that serve any address of the namespace or may still use a configuration from before
+// a hub restore.
 func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(g.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -171,7 +173,8 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 	}), nil
 }
 
-// holding adds the pools of proxies of the addresses that a namespace holds, in whatever phase.
+// addProxyPools adds the proxy pool of every Address that the namespace holds, in any phase, to
+// pools.
 func (r *Reconciler) holding(ctx context.Context, namespace string, pools map[string]struct{}) error {
 	list := &v1alpha1.AddressList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
@@ -195,13 +198,14 @@ func drains(g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// servesOn says that a proxy may serve what this hub doesn't know in the group's namespace. Those of other namespaces concern
-// nobody here. One that is registered and has written no status yet may be about to say so, and so may one that this manager has not heard of.
+// mayServeStaleConfig reports whether p may serve a configuration from before a hub restore in the
+// namespace of g. That cannot be ruled out for a proxy that has no status yet or has not renewed
+// its Lease since this manager started.
 func servesOn(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
 	return p.Boot == "" || p.Unheard() || p.Frozen() || p.HubChanged != "" && slices.Contains(p.Held, g.Namespace)
 }
 
-// reportsDraining says that a proxy names connections to a target of the group.
+// reportsDraining reports whether p still has connections to a draining target of g.
 func reportsDraining(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
 	r := p.Reports[g.Namespace]
 	return r != nil && slices.ContainsFunc(r.Members, func(m v1alpha1.ReportedMember) bool {

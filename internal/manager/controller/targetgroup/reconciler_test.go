@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// A proxy whose hub has changed is asked of a namespace until it follows the hub there, whatever else it waits for.
+// After a hub restore, a proxy of another pool delays a drain only until it has resynchronized the
+// group's namespace.
 func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -30,10 +31,10 @@ func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
 	}{
 		"frozen":                        {v1alpha1.TargetDraining, "", nil, true},
 		"frozen, and nothing drains":    {"", "", nil, false},
-		"follows the ledger, not here":  {v1alpha1.TargetDraining, "9", []string{"other", "prod"}, true},
-		"follows here, not elsewhere":   {v1alpha1.TargetDraining, "9", []string{"other"}, false},
-		"follows, and another is asked": {v1alpha1.TargetDraining, "9", nil, false},
-		"has said nothing yet":          {v1alpha1.TargetDraining, unsaid, nil, true},
+		"this namespace unconfirmed":    {v1alpha1.TargetDraining, "9", []string{"other", "prod"}, true},
+		"another namespace unconfirmed": {v1alpha1.TargetDraining, "9", []string{"other"}, false},
+		"all namespaces confirmed":      {v1alpha1.TargetDraining, "9", nil, false},
+		"no status yet":                 {v1alpha1.TargetDraining, unsaid, nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			proxies := proxytracker.New(proxytracker.Options{Now: time.Now})
@@ -41,7 +42,7 @@ func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
 				Boot: "b", Phase: v1alpha1.ProxyServing, Held: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.through},
 				Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}},
 			}}
-			if c.through == unsaid { // It is registered, and its first status is on its way.
+			if c.through == unsaid { // The proxy has registered but not written its status.
 				p.Status = v1alpha1.ProxyStatus{}
 			}
 			proxies.SetProxy(p)
@@ -50,7 +51,7 @@ func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
 			r := &Reconciler{Client: fake.NewClientBuilder().WithScheme(scheme).Build(), Fleet: proxies}
 			got, err := r.proxies(t.Context(), g)
 			if err != nil || (len(got) == 1) != c.asked {
-				t.Errorf("%d asked, %v", len(got), err)
+				t.Errorf("got %d proxies, error %v, want included = %v", len(got), err, c.asked)
 			}
 		})
 	}

@@ -27,7 +27,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			}
 			list := &v1alpha1.TargetGroupList{}
 			if err := m.Client.List(ctx, list, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy); err != nil {
-				m.Logger.Error("targetgroups can't be listed", "namespace", t.NamespaceName(), "err", err)
+				m.Logger.Error("failed to list TargetGroups", "namespace", t.NamespaceName(), "err", err)
 			}
 			for i := range list.Items {
 				later(ctx, &list.Items[i])

@@ -19,20 +19,21 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// facts are all that a Tenant's status is made from.
+// statusInputs holds the inputs for a Tenant's status.
 type facts struct {
 	tenant *v1alpha1.Tenant
-	// owned: the namespace is the Tenant's; terminating: it is being deleted.
+	// owned is true if the namespace belongs to the Tenant, and terminating if it is being deleted.
 	owned, terminating bool
-	// lease of the agent; nil: it never came. silent: no renewal was seen in time.
+	// lease is the agent's Lease, or nil if no agent has connected.
 	lease  *coordinationv1.Lease
 	silent bool
-	// refused is the cluster whose agent asks for the Tenant in vain; empty: none does.
+	// rejectedCluster is the UID of another cluster whose agent is trying to use this Tenant, if any.
 	refused string
 	usage   v1alpha1.TenantUsage
-	// missing are LoadBalancers whose Services are gone from the cluster, though nobody was seen to delete them.
+	// missing lists the LoadBalancers whose Service disappeared without the agent observing its
+	// deletion.
 	missing []string
-	// holding are the LoadBalancers that hold its deletion.
+	// blocking lists the LoadBalancers that block the Tenant's deletion.
 	holding []string
 }
 
@@ -42,7 +43,7 @@ func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinati
 	case apierrors.IsNotFound(err):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("reading the agent's lease of Tenant %s: %w", t.Name, err)
+		return nil, fmt.Errorf("reading the agent Lease of Tenant %s: %w", t.Name, err)
 	}
 	return l, nil
 }
@@ -52,25 +53,25 @@ func describe(f facts) v1alpha1.TenantStatus {
 	s.Usage = &f.usage
 	held := ""
 	if len(f.holding) > 0 {
-		held = fmt.Sprintf("LoadBalancers of this Tenant are served on: %s. Delete their Services in its cluster, and the Tenant goes with the last; to end them all at once, set spec.suspend to true.", diag.List(f.holding, 3))
+		held = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.holding, 3))
 	}
 	kube.SayHeld(&s.Conditions, f.tenant.Generation, held)
 	set := conditions.Setter(&s.Conditions, f.tenant.Generation)
 	switch namespace := f.tenant.NamespaceName(); {
 	case f.terminating:
-		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting, fmt.Sprintf("Namespace %s is being deleted: once it is gone, it is made anew.", namespace))
+		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting, fmt.Sprintf("Namespace %s is being deleted and will be recreated.", namespace))
 	case !f.owned:
 		set(v1alpha1.ConditionReady, metav1.ConditionFalse, v1alpha1.ReasonNamespaceTaken,
-			fmt.Sprintf("Namespace %s exists and belongs to somebody else: choose another in a new Tenant, or hand it over with the label %s=%s.", namespace, v1alpha1.LabelTenant, f.tenant.Name))
+			fmt.Sprintf("Namespace %s already exists and does not belong to this Tenant. Recreate the Tenant with another namespace, or label the namespace with %s=%s.", namespace, v1alpha1.LabelTenant, f.tenant.Name))
 	case f.tenant.Spec.Suspend:
-		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonSuspended, "The Tenant is suspended, nothing of it is served: set suspend to false to lift that.")
+		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonSuspended, "The Tenant is suspended, so its LoadBalancers serve no traffic. Set spec.suspend to false to resume.")
 	default:
 		var notes []string
 		for _, p := range translate.ValidateTenant(f.tenant) {
 			notes = append(notes, p.Field+": "+p.Message)
 		}
 		if len(f.missing) > 0 {
-			notes = append(notes, fmt.Sprintf("These LoadBalancers are served on though their Services are missing in the cluster, for nobody was seen to delete them: %s. Each is given up at the time in its annotation %s: create its Service again, or write an earlier time there",
+			notes = append(notes, fmt.Sprintf("The Services of these LoadBalancers are missing, but the agent did not observe their deletion: %s. Each keeps serving until the time in its %s annotation. Recreate the Service, or set an earlier time to delete the LoadBalancer sooner",
 				diag.List(f.missing, 3), v1alpha1.AnnotationHeldUntil))
 		}
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, strings.Join(notes, "; "))
@@ -86,12 +87,12 @@ func describe(f facts) v1alpha1.TenantStatus {
 	}
 	s.ClusterUID = uidOf(f.tenant.Cluster())
 	if f.lease == nil {
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, "No agent has come yet: start one with the Tenant's kubeconfig.")
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, "No agent has connected yet. Start one with the Tenant's kubeconfig.")
 		return s
 	}
 	cluster := uidOf(f.lease.Annotations[v1alpha1.AnnotationClusterUID])
 	if f.tenant.Cluster() == "" {
-		s.ClusterUID = cluster // the first contact
+		s.ClusterUID = cluster // Bind the Tenant to the first cluster that connects.
 	}
 	ours := cluster != "" && cluster == s.ClusterUID
 	if v := f.lease.Annotations[v1alpha1.AnnotationVersion]; ours && version.MatchString(v) {
@@ -105,9 +106,9 @@ func describe(f facts) v1alpha1.TenantStatus {
 	if other != "" && other != s.ClusterUID {
 		bound := "cluster " + s.ClusterUID
 		if s.ClusterUID == "" {
-			bound = "no cluster, for its annotation " + v1alpha1.AnnotationClusterUID + " is no UID"
+			bound = "no cluster because its annotation " + v1alpha1.AnnotationClusterUID + " is not a valid UID"
 		}
-		against = fmt.Sprintf("The agent of another cluster, %s, asks for this Tenant, which is bound to %s; it is refused. Give it a Tenant of its own; or, if it replaces that cluster, run: kubectl annotate tenant %s --overwrite %s=%s",
+		against = fmt.Sprintf("The agent of cluster %s was rejected: this Tenant is bound to %s. Create a separate Tenant for the new cluster or, if it replaces the old one, run: kubectl annotate tenant %s --overwrite %s=%s",
 			other, bound, f.tenant.Name, v1alpha1.AnnotationClusterUID, other)
 	}
 	connected := ours && !f.silent
@@ -119,23 +120,23 @@ func describe(f facts) v1alpha1.TenantStatus {
 	case against != "":
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonOtherCluster, against)
 	case s.ClusterUID == "":
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, fmt.Sprintf("No agent has come yet that names its cluster by a UID in the annotation %s of its Lease: start one with the Tenant's kubeconfig.", v1alpha1.AnnotationClusterUID))
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, fmt.Sprintf("The agent Lease has no valid cluster UID in its %s annotation. Start an agent with the Tenant's kubeconfig.", v1alpha1.AnnotationClusterUID))
 	case !ours:
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, fmt.Sprintf("The agent of cluster %s, to which the Tenant is bound, has not come yet: start it with the Tenant's kubeconfig.", s.ClusterUID))
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, fmt.Sprintf("The Tenant is bound to cluster %s, whose agent has not connected yet. Start it with the Tenant's kubeconfig.", s.ClusterUID))
 	default:
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentSilent, "The agent has not renewed its Lease for a while: see to it. What it made is served on.")
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentSilent, "The agent's Lease has expired. Check the agent's logs. Existing load balancers keep working.")
 	}
 	return s
 }
 
-// What an agent says on its Lease is a tenant's word. It gets into a status, and from there into a command that a person is told
-// to run, if it can't be anything but what it is to be.
+// Tenants control the annotations on their agent's Lease. The values are validated because they
+// appear in the status, including in a command that operators are asked to run.
 var (
 	uid     = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._-]{0,63}$`)
 	version = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z.+_~-]{0,62}$`)
 )
 
-// uidOf is a word that can be a cluster's UID; empty: it is none.
+// validUID returns its argument if it is a well-formed cluster UID, and "" otherwise.
 func uidOf(word string) string {
 	if !uid.MatchString(word) {
 		return ""
@@ -143,19 +144,19 @@ func uidOf(word string) string {
 	return word
 }
 
-// targetsOver says that the Tenant has more targets than it may; empty: it hasn't. Which are left out, their TargetGroups say.
+// targetQuotaMessage returns a message if the Tenant exceeds its target quota, and "" otherwise.
 func targetsOver(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 	q := t.Spec.Quota
 	if q == nil || q.Targets == nil || u.Targets <= *q.Targets {
 		return ""
 	}
-	return fmt.Sprintf("The Tenant has %d targets and may have %d. Those that were served when it had no more, or might have more, are served on; what came after is left out, as the TargetGroups say: take nodes or targets out, or set a larger spec.quota.targets.", u.Targets, *q.Targets)
+	return fmt.Sprintf("The Tenant has %d targets, but its quota is %d. Targets that were already admitted keep working, and newer ones get no traffic (see the TargetGroups' status). Remove Nodes or targets, or raise spec.quota.targets.", u.Targets, *q.Targets)
 }
 
 func describeDeleting(t *v1alpha1.Tenant, loadBalancers, addresses int) v1alpha1.TenantStatus {
 	s := *t.Status.DeepCopy()
 	kube.SayHeld(&s.Conditions, t.Generation, "")
 	conditions.Set(&s.Conditions, t.Generation, v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting,
-		fmt.Sprintf("%d LoadBalancers and %d addresses are still to be released. Where that lasts, the address pools say which proxy holds them up.", loadBalancers, addresses))
+		fmt.Sprintf("Waiting for %d LoadBalancers and %d addresses to be released. If this persists, check the AddressPools' conditions for a proxy that blocks the release.", loadBalancers, addresses))
 	return s
 }

@@ -1,9 +1,8 @@
-// Package tenant turns a Tenant into its namespace of the hub, its agent's
-// identity and that identity's rights, and takes all of it back when the Tenant
-// goes: LoadBalancers first, then the namespace once every address is free. A
-// Tenant that is to be deleted while LoadBalancers of it are served is held,
-// and says so, until they are gone or it is suspended.
+// Package tenant reconciles Tenants. It creates each Tenant's hub namespace and its agent's
+// ServiceAccount and RBAC permissions. It reports quota usage, and whether the agent renews its
+// Lease.
 //
-// It also says what the Tenant uses, and whether its agent is at work: judged by
-// renewals of the agent's Lease that this manager saw itself.
+// Deletion of a Tenant is blocked until it has no LoadBalancers or is suspended. The controller
+// then deletes any remaining LoadBalancers, waits for their addresses to be released, and deletes
+// the namespace.
 package tenant

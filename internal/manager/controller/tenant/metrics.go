@@ -4,10 +4,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// NewCollector shows when this manager saw each Tenant's agent renew its Lease last. One that never came is left out, and so is all
-// where this manager doesn't lead.
+// NewCollector returns a collector for the last Lease renewal of each Tenant's agent. Only the
+// leader exports it, and only for agents that have connected.
 func NewCollector(r *Reconciler) prometheus.Collector {
-	return collector{r, prometheus.NewDesc("fairlead_tenant_agent_heard_timestamp_seconds", "When the manager last saw the Tenant's agent renew its Lease; a manager that has just begun to lead counts from then.", []string{"tenant"}, nil)}
+	return collector{r, prometheus.NewDesc("fairlead_tenant_agent_heard_timestamp_seconds", "Unix time at which the manager last saw the Tenant's agent renew its Lease. It resets to the current time when the leader changes.", []string{"tenant"}, nil)}
 }
 
 type collector struct {
@@ -15,10 +15,10 @@ type collector struct {
 	heard *prometheus.Desc
 }
 
-// Describe sends what Collect does.
+// Describe implements prometheus.Collector.
 func (c collector) Describe(out chan<- *prometheus.Desc) { out <- c.heard }
 
-// Collect sends one for each Tenant whose agent has come.
+// Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()

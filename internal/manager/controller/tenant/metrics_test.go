@@ -20,8 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// A Tenant's agent is shown as heard when a renewal was seen, by this manager's clock; not before it came, and no more once the Tenant
-// is gone. Another Tenant of the name begins anew.
+// The metric uses the manager's clock, and resets when a Tenant is recreated with the same name.
 func TestWhenAnAgentWasHeard(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -51,7 +50,7 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 		for _, f := range families {
 			for _, m := range f.Metric {
 				if m.Label[0].GetValue() != "web" {
-					t.Errorf("it is of %v", m.Label)
+					t.Errorf("got labels %v, want tenant web", m.Label)
 				}
 				heard, series = m.Gauge.GetValue(), series+1
 			}
@@ -77,7 +76,7 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 		if err := c.Get(t.Context(), client.ObjectKeyFromObject(is), is); err != nil {
 			return err
 		}
-		is.Finalizers = nil // by force
+		is.Finalizers = nil // Force the deletion.
 		if err := c.Update(t.Context(), is); err != nil {
 			return err
 		}
@@ -89,23 +88,23 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 		heard  float64
 		series int
 	}{
-		{"it never came", func() error { return c.Create(t.Context(), web("one")) }, 0, 0},
-		{"it came", func() error { return c.Create(t.Context(), lease(5)) }, 1010, 1}, // its own clock is far behind
-		{"it is silent", func() error { return nil }, 1010, 1},
-		{"it renewed its Lease", func() error { return renew() }, 1030, 1},
-		{"a Tenant of that name that was made anew", func() error {
+		{"no agent", func() error { return c.Create(t.Context(), web("one")) }, 0, 0},
+		{"agent connects", func() error { return c.Create(t.Context(), lease(5)) }, 1010, 1}, // The agent's clock is far behind.
+		{"no renewal", func() error { return nil }, 1010, 1},
+		{"Lease renewed", func() error { return renew() }, 1030, 1},
+		{"Tenant recreated", func() error {
 			if err := remove(); err != nil {
 				return err
 			}
 			return c.Create(t.Context(), web("two"))
 		}, 1040, 1},
-		{"it is gone", remove, 0, 0},
+		{"Tenant deleted", remove, 0, 0},
 	} {
 		do(step.change())
 		_, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Name: "web"}})
 		do(err)
 		if heard, series := shown(); heard != step.heard || series != step.series {
-			t.Errorf("%s: heard %v in %d series, want %v in %d", step.what, heard, series, step.heard, step.series)
+			t.Errorf("%s: got %v in %d series, want %v in %d", step.what, heard, series, step.heard, step.series)
 		}
 		now = now.Add(10 * time.Second)
 	}

@@ -8,11 +8,12 @@ import (
 )
 
 const (
-	// Finalizer holds a Tenant until what it has is released.
+	// Finalizer blocks the deletion of a Tenant until its resources are released.
 	Finalizer = "fairlead.dev/tenant"
-	// annotationMade marks a namespace that was made for its Tenant, and goes with it.
+	// annotationCreatedBy marks a namespace that the manager created and will delete with its Tenant.
 	annotationMade = "fairlead.dev/made-by"
-	// AgentRole is the ClusterRole, installed with the manager, that an agent has in its Tenant's namespace.
+	// AgentRole is the ClusterRole that is bound to each agent in its Tenant's namespace. It is
+	// installed with the manager.
 	AgentRole = "fairlead-agent"
 )
 
@@ -26,7 +27,6 @@ func namespaceOf(t *v1alpha1.Tenant) *corev1.Namespace {
 	}}
 }
 
-// clusterName is of the Tenant's cluster-scoped objects.
 func clusterName(t *v1alpha1.Tenant) string { return "fairlead-tenant-" + t.Name }
 
 func serviceAccount(t *v1alpha1.Tenant) *corev1.ServiceAccount {
@@ -47,7 +47,8 @@ func roleBinding(t *v1alpha1.Tenant) *rbacv1.RoleBinding {
 	}
 }
 
-// clusterRole lets the agent read its own Tenant, the classes, which one is the default, and who the hub is.
+// clusterRole lets the agent read its own Tenant, the LoadBalancerClasses, and the kube-system
+// namespace, whose UID identifies the hub.
 func clusterRole(t *v1alpha1.Tenant) *rbacv1.ClusterRole {
 	read := []string{"get", "list", "watch"}
 	return &rbacv1.ClusterRole{

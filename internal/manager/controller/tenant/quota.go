@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// quotaName is of the ResourceQuota in a Tenant's namespace.
+	// quotaName is the name of the ResourceQuota in a Tenant's namespace.
 	quotaName = "fairlead"
-	// quotaRoom is how many objects more than needed there may be: those that wait, are being deleted, or are empty.
+	// quotaHeadroom allows for extra objects that are pending, empty or being deleted.
 	quotaRoom = 10
 
 	countLoadBalancers = "count/loadbalancers.cluster.x-k8s.io"
@@ -22,8 +22,9 @@ const (
 	countLeases        = "count/leases.coordination.k8s.io"
 )
 
-// resourceQuota bounds how many objects the API server takes from a Tenant, so that none floods the hub. Within these bounds
-// the ledger judges the Tenant's quota, and says so: LoadBalancers without an address may wait for one.
+// resourceQuota limits object counts so that a Tenant cannot flood the hub. The limits are higher
+// than the Tenant's own quota, so that excess LoadBalancers can be created and report QuotaExceeded
+// while they wait.
 func resourceQuota(t *v1alpha1.Tenant) *corev1.ResourceQuota {
 	hard := corev1.ResourceList{countLeases: count(quotaRoom)}
 	if q := t.Spec.Quota; q != nil && q.LoadBalancers != nil {
@@ -40,13 +41,12 @@ func resourceQuota(t *v1alpha1.Tenant) *corev1.ResourceQuota {
 
 func count(n int64) resource.Quantity { return *resource.NewQuantity(n, resource.DecimalSI) }
 
-// bound makes the namespace's ResourceQuota as it should be.
 func (r *Reconciler) bound(ctx context.Context, t *v1alpha1.Tenant) error {
 	want := resourceQuota(t)
 	if err := ensure(ctx, r.Client, want, &corev1.ResourceQuota{}, func(have *corev1.ResourceQuota) bool {
 		return equality.Semantic.DeepEqual(have.Spec, want.Spec)
 	}, func(have *corev1.ResourceQuota) { have.Spec = want.Spec }); err != nil {
-		return fmt.Errorf("bounding Tenant %s: %w", t.Name, err)
+		return fmt.Errorf("reconciling the ResourceQuota of Tenant %s: %w", t.Name, err)
 	}
 	return nil
 }

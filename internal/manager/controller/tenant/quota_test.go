@@ -17,7 +17,7 @@ func TestResourceQuotaLeavesRoomAboveTheTenantsQuota(t *testing.T) {
 		quota *v1alpha1.TenantQuota
 		want  map[string]int64
 	}{
-		{"no quota: what an agent doesn't need is bounded", nil, map[string]int64{countLeases: 10}},
+		{"no quota limits only Leases", nil, map[string]int64{countLeases: 10}},
 		{"quota", &v1alpha1.TenantQuota{LoadBalancers: &many, Targets: &many, Addresses: &many}, map[string]int64{countLeases: 10, countLoadBalancers: 410, countTargetGroups: 210}},
 		{"nothing allowed", &v1alpha1.TenantQuota{LoadBalancers: &none, Targets: &none}, map[string]int64{countLeases: 10, countLoadBalancers: 10, countTargetGroups: 10}},
 	} {
@@ -34,13 +34,12 @@ func TestResourceQuotaLeavesRoomAboveTheTenantsQuota(t *testing.T) {
 	}
 }
 
-// More targets than the quota allows are served, and the Tenant says so until there are fewer, or more are allowed.
 func TestTargetsBeyondTheQuotaAreTold(t *testing.T) {
 	two := int32(2)
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "prod-eu", Generation: 3}, Spec: v1alpha1.TenantSpec{Quota: &v1alpha1.TenantQuota{Targets: &two}}}
 	for _, step := range []struct {
 		targets int32
-		want    metav1.ConditionStatus // empty: no condition
+		want    metav1.ConditionStatus // Empty if the condition must be absent.
 	}{{2, ""}, {3, metav1.ConditionTrue}, {2, metav1.ConditionFalse}, {9, metav1.ConditionTrue}} {
 		tn.Status = describe(facts{tenant: tn, owned: true, usage: v1alpha1.TenantUsage{Targets: step.targets}})
 		c := meta.FindStatusCondition(tn.Status.Conditions, clusterv1.ConditionDegraded)

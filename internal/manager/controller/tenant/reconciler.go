@@ -28,20 +28,21 @@ import (
 )
 
 const (
-	// Pause is how long a Tenant's usage is left as it is once it has changed, and the least time between two writes of it.
+	// MinUsageInterval is the delay before changed usage is written, and the minimum time between
+	// such writes.
 	Pause = time.Second
-	// pauseMost is that time while it goes on changing.
+	// maxUsageInterval is the time between writes while the usage keeps changing.
 	pauseMost = 15 * time.Second
 )
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes; Reader reads from the API server itself.
+	// Client reads from the cache, and Reader from the API server.
 	Client client.Client
 	Reader client.Reader
 	Keeper *allocator.Keeper
-	// Services is how many LoadBalancers of a namespace a Service of the hub serves.
+	// Services returns the number of LoadBalancers in a namespace that use the Service backend.
 	Services func(namespace string) int
 	Now      func() time.Time
 }
@@ -50,20 +51,21 @@ type Options struct {
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
-	// pace of the writes of usage alone: in a burst they would be as many as those of what is granted.
+	// usageLimiter rate-limits updates of status.usage, which would otherwise cost one write per
+	// allocation.
 	pace *throttle.WriteLimiter
 
 	mu     sync.Mutex
-	agents map[string]sightings // by the Tenant's name
+	agents map[string]sightings // Keyed by Tenant name.
 }
 
-// sightings are of the agent of the Tenant with that UID, and of one that is refused.
+// heartbeats tracks a Tenant's agent, and any rejected agent from another cluster.
 type sightings struct {
 	tenant         types.UID
 	agent, refused sighting
 }
 
-// sighting is when a word was first seen.
+// heartbeat is a value from a Lease and the local time at which it was first seen.
 type sighting struct {
 	word string
 	seen time.Time
@@ -74,14 +76,14 @@ func New(o Options) *Reconciler {
 	return &Reconciler{Options: o, Queue: &kube.Queue{}, pace: &throttle.WriteLimiter{From: Pause, UpTo: pauseMost}, agents: map[string]sightings{}}
 }
 
-// NamespaceChanged writes the usage of a namespace's Tenant soon.
+// NamespaceChanged schedules a usage update for the Tenant that owns a namespace.
 func (r *Reconciler) NamespaceChanged(ctx context.Context, namespace string) {
 	if t, err := kube.TenantOf(ctx, r.Client, namespace); err == nil && t != nil {
 		r.Queue.AddAfter("", t.Name, Pause)
 	}
 }
 
-// Reconcile brings one Tenant as far as it can come.
+// Reconcile implements reconcile.Reconciler.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -113,12 +115,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		made := namespaceOf(t)
 		switch err := r.Client.Create(ctx, made, client.FieldOwner(kube.FieldManager)); {
 		case apierrors.IsAlreadyExists(err):
-			return reconcile.Result{}, fmt.Errorf("making namespace %s: it is there now, looking again: %w", made.Name, err)
+			return reconcile.Result{}, fmt.Errorf("creating namespace %s: not in the cache yet, will retry: %w", made.Name, err)
 		case err != nil:
-			return reconcile.Result{}, fmt.Errorf("making namespace %s: %w", made.Name, err)
+			return reconcile.Result{}, fmt.Errorf("creating namespace %s: %w", made.Name, err)
 		}
 		f.owned = true
-		r.Logger.Info("namespace made", "tenant", t.Name, "namespace", made.Name)
+		r.Logger.Info("created namespace", "tenant", t.Name, "namespace", made.Name)
 	case namespace.DeletionTimestamp != nil:
 		f.terminating = true
 	}
@@ -155,7 +157,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: again}, nil
 }
 
-// namespace reads the Tenant's namespace; nil: there is none.
+// namespace returns the Tenant's namespace, or nil if it does not exist.
 func (r *Reconciler) namespace(ctx context.Context, t *v1alpha1.Tenant) (*metav1.PartialObjectMetadata, error) {
 	n := &metav1.PartialObjectMetadata{}
 	n.SetGroupVersionKind(kube.NamespaceKind)
@@ -168,7 +170,7 @@ func (r *Reconciler) namespace(ctx context.Context, t *v1alpha1.Tenant) (*metav1
 	return n, nil
 }
 
-// identity makes the agent's ServiceAccount and its rights as they should be.
+// ensureRBAC reconciles the agent's ServiceAccount, role and bindings.
 func (r *Reconciler) identity(ctx context.Context, t *v1alpha1.Tenant) error {
 	account := serviceAccount(t)
 	if err := ensure(ctx, r.Client, account, &corev1.ServiceAccount{}, func(have *corev1.ServiceAccount) bool { return true }, nil); err != nil {
@@ -192,13 +194,14 @@ func (r *Reconciler) identity(ctx context.Context, t *v1alpha1.Tenant) error {
 	}, func(have *rbacv1.ClusterRoleBinding) { have.Subjects = clusterBinding.Subjects })
 }
 
-// ensure creates want, or mends what is there. The cache knows only what carries the Tenant's label.
+// ensure creates want, or patches the existing object if it is out of date. The cache only holds
+// objects with the Tenant label.
 func ensure[T client.Object](ctx context.Context, c client.Client, want, have T, right func(T) bool, mend func(T)) error {
 	key := client.ObjectKeyFromObject(want)
 	switch err := c.Get(ctx, key, have); {
 	case apierrors.IsNotFound(err):
 		if err := c.Create(ctx, want, client.FieldOwner(kube.FieldManager)); err != nil {
-			return fmt.Errorf("making %T %s: %w", want, key, err)
+			return fmt.Errorf("creating %T %s: %w", want, key, err)
 		}
 		return nil
 	case err != nil:
@@ -213,12 +216,13 @@ func ensure[T client.Object](ctx context.Context, c client.Client, want, have T,
 	}
 	mend(have)
 	if err := c.Patch(ctx, have, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); err != nil {
-		return fmt.Errorf("mending %T %s: %w", want, key, err)
+		return fmt.Errorf("patching %T %s: %w", want, key, err)
 	}
 	return nil
 }
 
-// usage sums what the Tenant has, and what of it its cluster is missing.
+// collectUsage records in f the Tenant's quota usage and the LoadBalancers whose Service is
+// missing.
 func (r *Reconciler) usage(ctx context.Context, t *v1alpha1.Tenant, f *facts) error {
 	u := r.Keeper.UsageOf(t.NamespaceName())
 	f.usage = v1alpha1.TenantUsage{LoadBalancers: int32(u.LoadBalancers + r.Services(t.NamespaceName())), Addresses: int32(u.Addresses), Ports: int32(u.Ports)}
@@ -244,7 +248,8 @@ func (r *Reconciler) usage(ctx context.Context, t *v1alpha1.Tenant, f *facts) er
 	return nil
 }
 
-// holding names the LoadBalancers, sorted, that keep a Tenant from being deleted: those that are served, unless it is suspended.
+// deletionBlockers returns the sorted names of the LoadBalancers that block the Tenant's deletion.
+// A suspended Tenant has none.
 func (r *Reconciler) holding(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) ([]string, error) {
 	if !owned || namespace.DeletionTimestamp != nil || t.Spec.Suspend {
 		return nil, nil
@@ -263,7 +268,8 @@ func (r *Reconciler) holding(ctx context.Context, t *v1alpha1.Tenant, namespace 
 	return out, nil
 }
 
-// delete releases everything, then lets the namespace, if it was made for the Tenant, and the Tenant go.
+// delete removes the Tenant's resources and then its finalizer. It deletes the namespace only if
+// the manager created it.
 func (r *Reconciler) delete(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) error {
 	if !controllerutil.ContainsFinalizer(t, Finalizer) {
 		return nil
@@ -273,7 +279,7 @@ func (r *Reconciler) delete(ctx context.Context, t *v1alpha1.Tenant, namespace *
 		if err := r.Client.List(ctx, list, client.InNamespace(namespace.Name), client.UnsafeDisableDeepCopy); err != nil {
 			return fmt.Errorf("listing the LoadBalancers of Tenant %s: %w", t.Name, err)
 		}
-		// The agent goes first: it would make its LoadBalancers anew.
+		// Revoke the agent's permissions first, or it would recreate the LoadBalancers.
 		for _, o := range []client.Object{roleBinding(t), clusterRoleBinding(t), clusterRole(t)} {
 			if err := r.Client.Delete(ctx, o); client.IgnoreNotFound(err) != nil {
 				return fmt.Errorf("deleting %T %s: %w", o, o.GetName(), err)
@@ -307,11 +313,11 @@ func (r *Reconciler) delete(ctx context.Context, t *v1alpha1.Tenant, namespace *
 		return err
 	}
 	r.unhear(t.Name)
-	r.Logger.Info("tenant gone", "tenant", t.Name)
+	r.Logger.Info("cleaned up deleted Tenant", "tenant", t.Name)
 	return nil
 }
 
-// deleting says what the deletion waits for.
+// reportDeleting writes the number of remaining LoadBalancers and addresses to the Ready condition.
 func (r *Reconciler) deleting(ctx context.Context, t *v1alpha1.Tenant, loadBalancers, addresses int) error {
 	next := t.DeepCopy()
 	next.Status = describeDeleting(t, loadBalancers, addresses)
@@ -321,7 +327,8 @@ func (r *Reconciler) deleting(ctx context.Context, t *v1alpha1.Tenant, loadBalan
 	return nil
 }
 
-// agent looks at what the agent, and one that is refused, say on the Lease, and says when to look again.
+// observeAgent records the state of the agent's Lease in f. It returns the time until the next
+// heartbeat expires, or 0 if all have expired.
 func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant, f *facts) (time.Duration, error) {
 	lease, err := r.lease(ctx, t)
 	r.mu.Lock()
@@ -351,14 +358,13 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant, f *facts) (t
 	return again, nil
 }
 
-// unhear forgets the agent of a Tenant that is gone.
 func (r *Reconciler) unhear(tenant string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.agents, tenant)
 }
 
-// left is how long it is until who said that last counts as silent.
+// observe records the current value and returns the time until the heartbeat expires.
 func (s *sighting) left(word string, now time.Time) time.Duration {
 	if s.seen.IsZero() || s.word != word {
 		*s = sighting{word, now}
@@ -366,5 +372,6 @@ func (s *sighting) left(word string, now time.Time) time.Duration {
 	return silence - now.Sub(s.seen)
 }
 
-// silence is how long an agent may go without a renewal: it renews every minute.
+// agentLeaseTimeout is how long an agent stays connected without renewing its Lease. Agents renew
+// every minute.
 const silence = 150 * time.Second

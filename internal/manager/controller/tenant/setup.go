@@ -43,14 +43,15 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&clusterv1.LoadBalancer{}, later, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ServiceAccount{}, byLabel, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaSpecChanged),
-		m.Kind(&rbacv1.RoleBinding{}, byLabel), // these three have no generation
+		m.Kind(&rbacv1.RoleBinding{}, byLabel), // RBAC objects have no generation to filter on.
 		m.Kind(&rbacv1.ClusterRole{}, byLabel),
 		m.Kind(&rbacv1.ClusterRoleBinding{}, byLabel),
 		m.Barrier(r.Queue, nil),
 	)
 }
 
-// quotaSpecChanged lets through what changes a ResourceQuota's spec: it has no generation, and its status follows each object.
+// quotaSpecChanged filters out the frequent status updates of a ResourceQuota, which has no
+// generation.
 var quotaSpecChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*corev1.ResourceQuota)
 	after, ok2 := e.ObjectNew.(*corev1.ResourceQuota)

@@ -24,8 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Usage that changes for minutes costs a write each quarter of a minute, however often the Tenant is looked at, and what
-// was counted last is written.
+// Constantly changing usage is written about every 15 seconds, and the final value is not lost.
 func TestUsageIsWrittenRarely(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -61,16 +60,16 @@ func TestUsageIsWrittenRarely(t *testing.T) {
 			Spec: v1alpha1.AddressSpec{Address: a.String(), Pool: "public", Phase: v1alpha1.AddressGranted,
 				Holders: []v1alpha1.Holder{{Namespace: "web", Name: "lb-" + a.String(), Ports: []string{"TCP/80"}}}},
 		})
-		for range 5 { // as each write of its own brings it back
+		for range 5 { // Status writes trigger additional reconciles.
 			now = now.Add(200 * time.Millisecond)
 			again = reconciled()
 		}
 	}
 	if writes > 12 {
-		t.Errorf("%d writes in %d s", writes, seconds)
+		t.Errorf("got %d writes in %d s, want at most 12", writes, seconds)
 	}
 	if again <= 0 || again > pauseMost {
-		t.Fatalf("what was counted last is looked at again after %s", again)
+		t.Fatalf("got RequeueAfter %s, want a requeue within maxUsageInterval", again)
 	}
 	now = now.Add(again)
 	reconciled()
@@ -83,7 +82,7 @@ func TestUsageIsWrittenRarely(t *testing.T) {
 	}
 }
 
-// What an agent says on its Lease is believed where it can be what it is to be: it gets into a status, and into a command for people.
+// Tenants control the Lease annotations, which appear in the status and in a suggested command.
 func TestAnAgentsWordsAreNoMoreThanWords(t *testing.T) {
 	const good = "11111111-2222-3333-4444-555555555555"
 	long := strings.Repeat("x", 65)
@@ -91,14 +90,14 @@ func TestAnAgentsWordsAreNoMoreThanWords(t *testing.T) {
 		bound, uid, version, refused string
 		want, agent, reason          string
 	}{
-		"first contact":               {uid: good, version: "v1.2.3-0.20260102030405-abcdefabcdef+dirty", want: good, agent: "v1.2.3-0.20260102030405-abcdefabcdef+dirty", reason: v1alpha1.ReasonAgentConnected},
-		"a UID that is too long":      {uid: long, version: "v1", reason: v1alpha1.ReasonAgentNeverSeen},
-		"a UID that is a command":     {uid: "$(reboot)", reason: v1alpha1.ReasonAgentNeverSeen},
-		"a version that is too long":  {uid: good, version: long, want: good, reason: v1alpha1.ReasonAgentConnected},
-		"a version that is no word":   {uid: good, version: "v1\x1b[2J", want: good, reason: v1alpha1.ReasonAgentConnected},
-		"another's that is a command": {bound: good, uid: good, refused: "x;reboot", want: good, reason: v1alpha1.ReasonAgentConnected},
-		"another's":                   {bound: good, uid: good, refused: "uid-2", want: good, reason: v1alpha1.ReasonOtherCluster},
-		"bound to no UID":             {bound: long, uid: good, reason: v1alpha1.ReasonOtherCluster},
+		"first contact":                     {uid: good, version: "v1.2.3-0.20260102030405-abcdefabcdef+dirty", want: good, agent: "v1.2.3-0.20260102030405-abcdefabcdef+dirty", reason: v1alpha1.ReasonAgentConnected},
+		"a UID that is too long":            {uid: long, version: "v1", reason: v1alpha1.ReasonAgentNeverSeen},
+		"a UID that is a command":           {uid: "$(reboot)", reason: v1alpha1.ReasonAgentNeverSeen},
+		"a version that is too long":        {uid: good, version: long, want: good, reason: v1alpha1.ReasonAgentConnected},
+		"a version with control characters": {uid: good, version: "v1\x1b[2J", want: good, reason: v1alpha1.ReasonAgentConnected},
+		"a rejected UID that is a command":  {bound: good, uid: good, refused: "x;reboot", want: good, reason: v1alpha1.ReasonAgentConnected},
+		"another's":                         {bound: good, uid: good, refused: "uid-2", want: good, reason: v1alpha1.ReasonOtherCluster},
+		"bound to an invalid UID":           {bound: long, uid: good, reason: v1alpha1.ReasonOtherCluster},
 	} {
 		tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web"}}
 		if c.bound != "" {

@@ -1,10 +1,9 @@
-// Package adoption brings the ledger to what runs, after a hub was restored or replaced:
+// Package adoption rebuilds Address objects after the hub was restored or replaced.
 //
-//	frozen proxies' reports (serves) ─▶ ipam.Adopt, an address at a time ─┬▶ Address created or changed
-//	                                                                       ├▶ a stale proxy fenced
-//	                                                                       └▶ a dispute, on the AddressPool
+// Frozen proxies keep serving their last known configuration and list its addresses as claims in
+// their ProxyReports. For each claimed address, the controller writes the Address, fences an
+// outdated proxy, or reports a conflict on the AddressPool.
 //
-// It waits until each live proxy was heard of since this manager's start, and until the reports of the frozen ones are
-// all here: who contradicts must have had his say. An address that can't be written keeps no other from being adopted, and no stale
-// proxy from being fenced.
+// To avoid missing a conflicting claim, it first waits until every live proxy in the pool has
+// renewed its Lease and all reports of the frozen proxies have arrived.
 package adoption

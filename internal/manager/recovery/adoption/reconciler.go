@@ -21,53 +21,53 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// By is who fences, as spec.fenced says.
+// FencedBy is the value that this controller writes to spec.fenced.by.
 const By = "fairlead-manager"
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes.
 	Client client.Client
 	Keeper *allocator.Keeper
 	Fleet  *proxytracker.Fleet
-	// Events tells people about Proxies.
 	Events kube.Recorder[*v1alpha1.Proxy]
 }
 
-// Reconciler adopts all that there is at once: its queue has one key.
+// Reconciler processes all address claims in each reconcile, so its queue has a single key.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
 
 	mu sync.Mutex
-	// stuck are the claims of addresses that no pool has, or that are full, which were told.
+	// warned holds the unadoptable claims that were already reported.
 	stuck map[string]struct{}
 }
 
-// New returns a reconciler that hears of changes in the fleet.
+// New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}, stuck: map[string]struct{}{}}
 	o.Fleet.Subscribe(func(proxytracker.Change) { r.Look() })
 	return r
 }
 
-// Look looks at what proxies say soon, if any is frozen.
+// Enqueue schedules a reconcile if a proxy is frozen or a claim conflict is unresolved.
 func (r *Reconciler) Look() {
 	if len(r.Fleet.Trouble().Frozen) > 0 || r.Keeper.Disputed() {
 		r.Queue.Add("", "all")
 	}
 }
 
-// Reconcile adopts what can be adopted: what can't keeps nothing else from it.
+// Reconcile adopts the claimed addresses and fences outdated proxies. A failure for one address
+// does not block the others.
 func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	t := r.Fleet.Trouble()
-	claims, unheard := map[ipam.What][]ipam.Claim{}, map[string]struct{}{} // pools of proxies
+	claims, unheard := map[ipam.What][]ipam.Claim{}, map[string]struct{}{} // The set holds proxy pools.
 	for _, p := range t.Unseen {
 		unheard[p.Pool] = struct{}{}
 	}
 	for _, p := range t.Frozen {
-		// It says that the hub has changed, then what it serves, then it renews.
+		// A frozen proxy writes its status, then its claims, and then renews its Lease. Its claims may
+		// be incomplete before that renewal.
 		if !p.Settled || p.Unheard() {
 			unheard[p.Pool] = struct{}{}
 		}
@@ -79,7 +79,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	proxies, stale, failed := r.Fleet.All(), map[string][]string{}, []error(nil)
 	for _, what := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.What) int { return strings.Compare(a.Name(), b.Name()) }) {
 		if slices.ContainsFunc(claims[what], func(c ipam.Claim) bool { _, waits := unheard[c.ProxyPool]; return waits }) {
-			continue // it is woken by whoever is heard of
+			continue // The pending proxy's next update triggers a reconcile.
 		}
 		d, err := r.Keeper.Adopt(ctx, what, claims[what], proxies)
 		if err != nil {
@@ -93,9 +93,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 		}
 		switch {
 		case d.NoPool:
-			r.tellStuck(ctx, claims[what], "no AddressPool has that: create the pool")
+			r.tellStuck(ctx, claims[what], "no AddressPool contains the address; create one that does")
 		case d.Full:
-			r.tellStuck(ctx, claims[what], fmt.Sprintf("%d LoadBalancers share it already, which is the limit: delete one of them", ipam.MaxHolders))
+			r.tellStuck(ctx, claims[what], fmt.Sprintf("%d LoadBalancers already share the address, which is the limit; delete one of them", ipam.MaxHolders))
 		}
 	}
 	for name, addresses := range stale {
@@ -106,10 +106,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	return reconcile.Result{}, join(failed)
 }
 
-// told is how many errors of one round are told in full.
 const told = 8
 
-// join makes one error of those of a round, of which there may be as many as addresses.
+// joinErrors joins the first maxErrors errors and counts the rest, because there can be one for
+// every address.
 func join(failed []error) error {
 	if more := len(failed) - told; more > 0 {
 		failed = append(failed[:told:told], fmt.Errorf("and %d more", more))
@@ -117,25 +117,25 @@ func join(failed []error) error {
 	return errors.Join(failed...)
 }
 
-// fence stops a proxy that serves addresses for others than those who have them.
+// fence fences a proxy that serves addresses that now belong to other LoadBalancers.
 func (r *Reconciler) fence(ctx context.Context, name string, addresses []string) error {
 	p := &v1alpha1.Proxy{}
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, p); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	reason := fmt.Sprintf("It served what it had before the hub changed, and other proxies serve as the ledger says: %s.", diag.List(addresses, 3))
+	reason := fmt.Sprintf("The proxy's configuration predates a hub restore or replacement, and other proxies now serve these addresses for different LoadBalancers: %s.", diag.List(addresses, 3))
 	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: By, Reason: reason})
 	if err != nil || !wrote {
 		return err
 	}
-	r.Logger.Warn("a proxy is fenced: it is stale", "proxy", name, "addresses", strings.Join(addresses, ","))
+	r.Logger.Warn("fenced proxy with outdated configuration", "proxy", name, "addresses", strings.Join(addresses, ","))
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
 	}
 	return nil
 }
 
-// tellStuck says once why an address can't be taken into the ledger, and what a person can do about it.
+// warnUnadoptable logs and emits an event, once per proxy, about an address that cannot be adopted.
 func (r *Reconciler) tellStuck(ctx context.Context, claims []ipam.Claim, why string) {
 	for _, c := range claims {
 		key := c.Proxy + " " + c.What.Name()
@@ -146,11 +146,11 @@ func (r *Reconciler) tellStuck(ctx context.Context, claims []ipam.Claim, why str
 		if told {
 			continue
 		}
-		r.Logger.Warn("a proxy serves an address that can't be adopted", "proxy", c.Proxy, "address", c.What.Name(), "loadbalancer", c.Holder.Ref.String(), "why", why)
+		r.Logger.Warn("cannot restore the allocation of an address that a proxy serves", "proxy", c.Proxy, "address", c.What.Name(), "loadbalancer", c.Holder.Ref.String(), "reason", why)
 		p := &v1alpha1.Proxy{}
 		if err := r.Client.Get(ctx, types.NamespacedName{Name: c.Proxy}, p); err == nil && r.Events != nil {
 			r.Events.Event(p, "Warning", v1alpha1.ReasonHubReplaced, fmt.Sprintf(
-				"It serves %s for LoadBalancer %s, and %s, and it is taken into the ledger.", c.What, c.Holder.Ref, why))
+				"The proxy serves %s for LoadBalancer %s, but the allocation cannot be restored: %s.", c.What, c.Holder.Ref, why))
 		}
 	}
 }

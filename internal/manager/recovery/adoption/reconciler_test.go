@@ -23,14 +23,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// events are those of Proxies, by their names.
+// events records event messages by Proxy name.
 type events map[string][]string
 
 func (e events) Event(p *v1alpha1.Proxy, _, _, message string) {
 	e[p.Name] = append(e[p.Name], message)
 }
 
-// An address that the API server refuses, or that is full, costs that one: those after it are adopted, and stale proxies fenced.
 func TestARefusedAddressCostsNoOther(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
@@ -116,24 +115,23 @@ func TestARefusedAddressCostsNoOther(t *testing.T) {
 	said := events{}
 	r := New(Options{Logger: log, Client: hub, Keeper: keeper, Fleet: known, Events: said})
 	if _, err := r.Reconcile(t.Context(), reconcile.Request{}); err == nil || !strings.Contains(err.Error(), refused) {
-		t.Errorf("the error is %v", err)
+		t.Errorf("got error %v, want it to name the rejected address", err)
 	}
 	if err := hub.Get(t.Context(), client.ObjectKey{Name: missing}, &v1alpha1.Address{}); err != nil {
-		t.Errorf("not adopted: %v", err)
+		t.Errorf("missing address was not adopted: %v", err)
 	}
 	p := &v1alpha1.Proxy{}
 	if err := hub.Get(t.Context(), client.ObjectKey{Name: "stale"}, p); err != nil || p.Spec.Fenced == nil {
-		t.Errorf("not fenced: %v", err)
+		t.Errorf("outdated proxy was not fenced: %v", err)
 	}
-	if got := said["frozen"]; len(got) != 1 || !strings.Contains(got[0], full+" for LoadBalancer t/before, and 64 LoadBalancers share it already") {
-		t.Errorf("events: %q", got)
+	if got := said["frozen"]; len(got) != 1 || !strings.Contains(got[0], full+" for LoadBalancer t/before, but the allocation cannot be restored: 64 LoadBalancers already share the address") {
+		t.Errorf("got events %q, want one about the holder limit", got)
 	}
 }
 
-// However many addresses fail, what is logged of them is short, and says how many there are.
 func TestFewErrorsAreTold(t *testing.T) {
 	if join(nil) != nil {
-		t.Error("an error of none")
+		t.Error("joinErrors(nil) returned an error")
 	}
 	failed := make([]error, told+5)
 	for i := range failed {

@@ -1,9 +1,11 @@
-// Package epoch tells Tenants when the hub has changed, and proxies when a Tenant's agent has written all again:
+// Package epoch coordinates agents and proxies after the hub was restored or replaced.
 //
-//	proxies that say HubChanged ─▶ proof.PresentEpoch ─▶ Tenant.status.hubEpoch ─▶ agent
-//	agent's Lease ─▶ proof.AgentEpoch ─▶ Tenant.status.agentEpoch ─▶ proxies follow the Tenant's namespace
+// When proxies report HubChanged, the controller raises status.hubEpoch on every Tenant. Each agent
+// then rewrites its objects and records the epoch in its Lease. The controller copies that to
+// status.agentEpoch, which lets the proxies use the Tenant's namespace again.
 //
-// A Tenant whose agent doesn't come is given up waiting for after a day, or when its annotation fairlead.dev/held-until
-// says so: then proxies follow what the hub holds. Each change of the hub begins that day anew; that a frozen proxy restarts,
-// which raises the epoch too, doesn't where the agent has been silent since: waits tells the two apart.
+// If an agent does not respond by the time in the Tenant's fairlead.dev/retain-until annotation, a
+// day by default, the controller advances agentEpoch anyway. Each restore resets this deadline.
+// Restarting a frozen proxy also raises the epoch, but keeps the deadline if the agent has been
+// down throughout.
 package epoch

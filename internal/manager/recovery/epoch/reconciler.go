@@ -20,23 +20,24 @@ import (
 )
 
 const (
-	// Wait is how long a Tenant's agent is waited for after the hub changed.
+	// ResyncTimeout is how long an agent has to rewrite its objects after a hub restore.
 	Wait = 24 * time.Hour
-	// silence is how long an agent may go without a renewal: it renews every minute.
+	// agentLeaseTimeout is how long an agent stays live without renewing its Lease. Agents renew
+	// every minute.
 	silence = 150 * time.Second
-	// lookAgain is how often a Tenant that is waited for is looked at, whatever clocks do.
+	// checkInterval is the maximum time between checks of a deadline. It limits the effect of clock
+	// changes.
 	lookAgain = time.Hour
-	// annotationHeldAgain on a Tenant is the epoch in which its agent was given Wait once more, for it was at work.
+	// annotationExtendedEpoch records the epoch in which a live agent's deadline was extended, so
+	// that this happens only once.
 	annotationHeldAgain = "fairlead.dev/held-again"
 )
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes.
 	Client client.Client
 	Fleet  *proxytracker.Fleet
-	// Events tells people about Tenants.
 	Events kube.Recorder[*v1alpha1.Tenant]
 	Now    func() time.Time
 }
@@ -47,25 +48,26 @@ type Reconciler struct {
 	Queue *kube.Queue
 
 	mu     sync.Mutex
-	agents map[types.UID]sighting // by the Tenant's UID
+	agents map[types.UID]sighting // Keyed by Tenant UID.
 	waits  waits
 }
 
-// sighting is when a renewal of an agent's Lease was first seen; renewed: there was another before it.
+// heartbeat records when this manager first saw an agent Lease's current renew time. renewed is
+// true if it saw a different one before.
 type sighting struct {
 	renewal string
 	seen    time.Time
 	renewed bool
 }
 
-// New returns a reconciler that hears of changes in the fleet.
+// New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}, agents: map[types.UID]sighting{}, waits: newWaits()}
 	o.Fleet.Subscribe(func(proxytracker.Change) { r.fleetChanged(context.Background()) })
 	return r
 }
 
-// fleetChanged looks at all Tenants that are behind the hub's epoch.
+// proxiesChanged enqueues the outdated Tenants if any proxy reports HubChanged.
 func (r *Reconciler) fleetChanged(ctx context.Context) {
 	changed := false
 	for _, p := range r.Fleet.All() {
@@ -79,11 +81,12 @@ func (r *Reconciler) fleetChanged(ctx context.Context) {
 	}
 }
 
-// Behind names the Tenants that are to be told the present epoch.
+// OutdatedTenants returns the names of the Tenants whose status.hubEpoch is below the current
+// epoch.
 func (r *Reconciler) Behind(ctx context.Context) []string {
 	tenants, _, present, err := r.present(ctx)
 	if err != nil {
-		r.Logger.Error("tenants can't be listed", "err", err)
+		r.Logger.Error("failed to list Tenants", "err", err)
 		return nil
 	}
 	var out []string
@@ -109,7 +112,7 @@ func (r *Reconciler) present(ctx context.Context) ([]v1alpha1.Tenant, []*ack.Pro
 	return list.Items, proxies, ack.PresentEpoch(told, proxies), nil
 }
 
-// Reconcile brings one Tenant's epochs as far as they can come.
+// Reconcile updates status.hubEpoch and status.agentEpoch of a Tenant.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -139,45 +142,47 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			}
 		}
 	}
-	// Only what differs of these two is written: the rest of the status is another's.
+	// Patch only the two epochs. The tenant controller owns the rest of the status.
 	old := next.DeepCopy()
 	old.Status.HubEpoch, old.Status.AgentEpoch = t.Status.HubEpoch, t.Status.AgentEpoch
 	wrote, err := kube.PatchStatus(ctx, r.Client, old, next)
 	if err != nil {
-		return reconcile.Result{}, fmt.Errorf("epochs of Tenant %s: %w", t.Name, err)
+		return reconcile.Result{}, fmt.Errorf("updating the epochs of Tenant %s: %w", t.Name, err)
 	}
 	if wrote {
-		r.Logger.Info("epochs of a tenant", "tenant", t.Name, "hub", present, "agent", next.Status.AgentEpoch)
+		r.Logger.Info("updated Tenant epochs", "tenant", t.Name, "hub", present, "agent", next.Status.AgentEpoch)
 	}
 	return reconcile.Result{RequeueAfter: again}, nil
 }
 
-// wait gives the agent its time, and sets next's epoch when that is over.
+// waitForAgent maintains the agent's resync deadline, and advances next.Status.AgentEpoch once it
+// has passed.
 func (r *Reconciler) wait(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (again time.Duration, err error) {
 	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationHeldUntil])
 	whole, epoch := r.Now().Add(Wait).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
 	raised := next.Status.HubEpoch > t.Status.HubEpoch
 	goesOn := r.waits.watch(t, a, raised, proxies)
 	switch left := until.Sub(r.Now()); {
-	case parseErr != nil, raised && left < Wait-time.Minute && !goesOn: // what is there is of an earlier epoch
+	case parseErr != nil, raised && left < Wait-time.Minute && !goesOn: // The deadline is missing or from an earlier epoch.
 		return lookAgain, r.hold(ctx, t, whole, "")
 	case left > 0:
 		return min(lookAgain, max(left, time.Second)), nil
 	case a.liveness == agentUnverified:
-		return silence - a.since, nil // this manager hasn't looked for long enough
+		return silence - a.since, nil // Wait until the Lease is renewed or expires.
 	case a.liveness == agentLive && a.knows && t.Annotations[annotationHeldAgain] != epoch:
-		return lookAgain, r.hold(ctx, t, whole, epoch) // it is at work
+		return lookAgain, r.hold(ctx, t, whole, epoch) // A live agent gets one extension.
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
-	r.Logger.Warn("a tenant's agent is waited for no longer", "tenant", t.Name, "epoch", next.Status.HubEpoch)
+	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
 	if r.Events != nil {
 		r.Events.Event(t, "Warning", v1alpha1.ReasonAgentSilent,
-			"Its agent has not written its objects again since the hub changed. It is waited for no longer: from now on is served what the hub holds. See to the agent.")
+			"Timed out waiting for the agent to resynchronize after the hub was restored or replaced. Proxies now serve the LoadBalancers stored in the hub, which may be outdated. Check the agent's logs.")
 	}
 	return 0, nil
 }
 
-// hold writes until when the agent is waited for, and in which epoch it was given more time; empty: neither.
+// setDeadline annotates the Tenant with the resync deadline and the epoch in which it was extended.
+// An empty value removes its annotation.
 func (r *Reconciler) hold(ctx context.Context, t *v1alpha1.Tenant, until, again string) error {
 	next := t.DeepCopy()
 	if next.Annotations == nil {
@@ -203,15 +208,15 @@ const (
 	agentExpired                    // The Lease expired, is missing or belongs to another cluster.
 )
 
-// agent is what a Tenant's agent says by its Lease.
+// agent is the state of a Tenant's agent, derived from its Lease.
 type agent struct {
 	epoch int64
-	// knows says that it notes epochs at all.
+	// hasEpoch is true if the Lease has a valid epoch annotation.
 	knows    bool
 	liveness liveness
 	// since is the time since this manager first saw the latest renewal.
 	since time.Duration
-	// renewal tells one renewal from another; empty: there is none.
+	// renewal is the Lease's formatted renew time, or empty if it has none.
 	renewal string
 }
 
@@ -221,10 +226,10 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 	case apierrors.IsNotFound(err):
 		return agent{liveness: agentExpired}, nil
 	case err != nil:
-		return agent{}, fmt.Errorf("reading the agent's lease of Tenant %s: %w", t.Name, err)
+		return agent{}, fmt.Errorf("reading the agent Lease of Tenant %s: %w", t.Name, err)
 	}
 	if uid := l.Annotations[v1alpha1.AnnotationClusterUID]; t.Status.ClusterUID != "" && uid != t.Status.ClusterUID {
-		return agent{liveness: agentExpired}, nil // another cluster's
+		return agent{liveness: agentExpired}, nil // The Lease belongs to another cluster.
 	}
 	a := agent{}
 	if s := l.Annotations[v1alpha1.AnnotationEpoch]; s != "" {
@@ -232,7 +237,7 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 		if err == nil {
 			a.epoch, a.knows = epoch, true
 		} else {
-			r.Logger.Warn("an agent's lease names no readable epoch", "tenant", t.Name, "err", err)
+			r.Logger.Warn("ignoring invalid epoch in agent Lease", "tenant", t.Name, "err", err)
 		}
 	}
 	renewal := ""
@@ -256,7 +261,7 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 	return a, nil
 }
 
-// Forget drops what is remembered of a Tenant that is gone.
+// Forget drops the state of a deleted Tenant.
 func (r *Reconciler) Forget(t *v1alpha1.Tenant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

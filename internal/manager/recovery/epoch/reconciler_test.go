@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// stage is a hub with one Tenant, t, and one proxy that adopted epoch 4 and saw the hub change since.
+// fixture is a fake hub with Tenant t and one proxy that detected a hub restore in epoch 4.
 type stage struct {
 	*testing.T
 	*Reconciler
@@ -41,7 +41,7 @@ func newStage(t *testing.T, tenant *v1alpha1.Tenant, more ...client.Object) *sta
 	return s
 }
 
-// starts has a proxy say, by a new process, that it had adopted an epoch when the hub changed.
+// startProxy simulates a new proxy process that detects a hub restore in the given epoch.
 func (s *stage) starts(name string, epoch int64) {
 	s.Fleet.SetProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
 		Boot: time.Now().String(), Phase: v1alpha1.ProxyServing, Epoch: epoch,
@@ -49,7 +49,6 @@ func (s *stage) starts(name string, epoch int64) {
 	}})
 }
 
-// renews has a proxy renew its Lease, for the second time that this manager sees.
 func (s *stage) renews(name string) {
 	lease := func(at time.Time) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{RenewTime: &metav1.MicroTime{Time: at}}}
@@ -58,7 +57,7 @@ func (s *stage) renews(name string) {
 	s.Fleet.SetLease(lease(time.Now().Add(time.Second)))
 }
 
-// round reconciles once, and returns what the Tenant says then.
+// reconcileOnce runs one reconcile and returns the updated Tenant.
 func (s *stage) round() *v1alpha1.Tenant {
 	s.Helper()
 	t := &v1alpha1.Tenant{}
@@ -79,15 +78,15 @@ func (s *stage) says(t *v1alpha1.Tenant, hub, agent int64, left time.Duration) {
 		until = at(left)
 	}
 	if is := t.Annotations[v1alpha1.AnnotationHeldUntil]; t.Status.HubEpoch != hub || t.Status.AgentEpoch != agent || is != until {
-		s.Fatalf("hub %d, agent %d, held until %q; want %d, %d, %q", t.Status.HubEpoch, t.Status.AgentEpoch, is, hub, agent, until)
+		s.Fatalf("got hubEpoch %d, agentEpoch %d, deadline %q; want %d, %d, %q", t.Status.HubEpoch, t.Status.AgentEpoch, is, hub, agent, until)
 	}
 }
 
 func at(left time.Duration) string { return time.Now().Add(left).UTC().Format(time.RFC3339) }
 
-// A copy that was made while an earlier change was waited for has that one's time.
+// A backup taken during an earlier resync contains the deadline of that resync.
 func TestATimeFromBeforeTheRestoreIsNotCounted(t *testing.T) {
-	for name, left := range map[string]time.Duration{"long over": -100 * time.Hour, "soon over": time.Minute, "no time": 0, "what this manager just wrote": Wait} {
+	for name, left := range map[string]time.Duration{"expired": -100 * time.Hour, "about to expire": time.Minute, "no deadline": 0, "just set": Wait} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				tenant := &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: 4, AgentEpoch: 3}}
@@ -96,12 +95,12 @@ func TestATimeFromBeforeTheRestoreIsNotCounted(t *testing.T) {
 				}
 				s := newStage(t, tenant)
 				s.says(s.round(), 5, 3, Wait)
-				// In the same epoch it counts.
+				// Within the same epoch, the deadline applies.
 				time.Sleep(Wait - time.Second)
 				s.says(s.round(), 5, 3, time.Second)
 				time.Sleep(time.Second)
 				if is := s.round(); is.Status.AgentEpoch != 5 {
-					t.Errorf("waited for on: %+v", is)
+					t.Errorf("agentEpoch did not advance after the deadline: %+v", is)
 				}
 				s.says(s.round(), 5, 5, 0)
 			})
@@ -109,13 +108,13 @@ func TestATimeFromBeforeTheRestoreIsNotCounted(t *testing.T) {
 	}
 }
 
-// An agent that renews its Lease and never says that all is written gets twice the time, and no more: whoever manages.
-// One that knows no epochs gets the time once.
+// A live agent that never finishes its resync gets one extension, even across manager restarts. An
+// agent that reports no epoch gets none.
 func TestAnAgentThatNeverComesToAnEndIsGivenUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		says string
 		want time.Duration
-	}{"an agent of now": {"4", 2 * Wait}, "an older one": {"", Wait}} {
+	}{"with an epoch": {"4", 2 * Wait}, "without an epoch": {"", Wait}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: v1alpha1.AgentLease, Annotations: map[string]string{v1alpha1.AnnotationEpoch: c.says}}}
@@ -127,7 +126,7 @@ func TestAnAgentThatNeverComesToAnEndIsGivenUp(t *testing.T) {
 					}
 					waited := time.Since(began)
 					if waited > 0 && waited%(5*time.Hour) == 0 {
-						s.Reconciler = New(s.Options) // another manager
+						s.Reconciler = New(s.Options) // Simulate a manager restart.
 					}
 					is := s.round()
 					if over := is.Status.AgentEpoch == 5; over && waited < c.want || !over && waited > c.want+10*time.Minute {
@@ -137,7 +136,7 @@ func TestAnAgentThatNeverComesToAnEndIsGivenUp(t *testing.T) {
 					}
 				}
 				if is := s.round(); len(is.Annotations) > 0 {
-					t.Errorf("left behind: %v", is.Annotations)
+					t.Errorf("got annotations %v, want none", is.Annotations)
 				}
 			})
 		})

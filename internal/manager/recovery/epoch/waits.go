@@ -8,17 +8,19 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// waits are those that this manager has seen run. A frozen proxy that restarts raises the epoch as a hub that changes does, for
-// it can't tell which of the two happened. Here that can be told: a manager whose hub changes starts anew and has seen nothing.
+// waitTracker distinguishes the restart of a frozen proxy from another hub restore. Both raise the
+// epoch, because the proxy cannot tell them apart. The manager can: a restore restarts it, which
+// clears this state.
 type waits struct {
 	mu      sync.Mutex
 	tenants map[types.UID]watched
-	// proxies are those that said, in this hub, that it had changed: the lowest epoch that they had adopted then.
+	// proxies maps each proxy that reports HubChanged to the lowest epoch that it has reported to
+	// this manager.
 	proxies map[string]int64
 }
 
-// watched is a Tenant's wait: its annotation held-until, and the agent's renewal when that was first seen. heard: it has
-// renewed since.
+// tenantWait holds a Tenant's resync deadline and the agent's Lease renew time when the deadline
+// was first seen. renewed is true if the agent has renewed since.
 type watched struct {
 	until, renewal string
 	heard          bool
@@ -26,7 +28,8 @@ type watched struct {
 
 func newWaits() waits { return waits{tenants: map[types.UID]watched{}, proxies: map[string]int64{}} }
 
-// see notes what proxies say. That of a proxy which hasn't renewed its Lease since this manager's start may be an older copy's.
+// observeProxies records the epochs of proxies that report HubChanged. It ignores a proxy until it
+// renews its Lease, because its status may come from a backup.
 func (w *waits) see(proxies []*ack.Proxy) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -44,7 +47,8 @@ func (w *waits) see(proxies []*ack.Proxy) {
 	w.proxies = next
 }
 
-// restarted says that whoever raises the epoch that a Tenant was told waited in that one before; w.mu is held.
+// restarted reports whether the epoch was raised only by proxies that already reported HubChanged
+// before hubEpoch, which means that they restarted. The caller must hold w.mu.
 func (w *waits) restarted(told int64, proxies []*ack.Proxy) (restarted bool) {
 	for _, p := range proxies {
 		if p.Out || p.HubChanged == "" || p.Epoch < told {
@@ -58,8 +62,9 @@ func (w *waits) restarted(told int64, proxies []*ack.Proxy) (restarted bool) {
 	return restarted
 }
 
-// watch notes a Tenant's wait. When the Tenant's epoch is raised, it says whether the wait goes on as it was: it does if proxies
-// restarted, and the agent was silent all the while, so that nothing that it wrote can have been lost.
+// observeTenant records a Tenant's deadline and reports whether it still applies in a raised epoch.
+// It does if only proxy restarts raised the epoch and the agent was down throughout, so that none
+// of its writes can have been lost.
 func (w *waits) watch(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (goesOn bool) {
 	until := t.Annotations[v1alpha1.AnnotationHeldUntil]
 	w.mu.Lock()
@@ -76,7 +81,6 @@ func (w *waits) watch(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.P
 	return a.liveness == agentExpired && !is.heard && w.restarted(t.Status.HubEpoch, proxies)
 }
 
-// end forgets a Tenant's wait.
 func (w *waits) end(tenant types.UID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

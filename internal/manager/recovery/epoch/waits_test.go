@@ -10,7 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A frozen proxy that restarts raises the epoch. Who was silent all the while is waited for no longer for that.
+// Restarting a frozen proxy raises the epoch, but must not extend the deadline of an agent that has
+// been down throughout.
 func TestARestartProlongsNoWait(t *testing.T) {
 	manager := func(s *stage) { s.Reconciler = New(s.Options) }
 	renew := func(s *stage, l *coordinationv1.Lease) {
@@ -20,20 +21,20 @@ func TestARestartProlongsNoWait(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		agent, unheard bool                                // it has a Lease; the proxy renews none
-		before         func(*stage, *coordinationv1.Lease) // while the wait runs
+		agent, unheard bool                                // Whether the agent has a Lease, and whether the proxy never renews its own.
+		before         func(*stage, *coordinationv1.Lease) // Runs before the epoch is raised.
 		raises         func(*stage)
 		anew           bool
 	}{
-		"the agent never came":               {},
-		"the agent is dead":                  {agent: true},
-		"another manager saw the wait":       {before: func(s *stage, _ *coordinationv1.Lease) { manager(s) }},
-		"another manager saw no wait":        {raises: func(s *stage) { manager(s); s.starts("p", 5) }, anew: true},
-		"the agent was heard":                {agent: true, before: renew, anew: true},
-		"another proxy sees a change":        {raises: func(s *stage) { s.starts("q", 5) }, anew: true},
-		"another proxy sees one, too":        {raises: func(s *stage) { s.starts("q", 5); s.starts("p", 5) }, anew: true},
-		"another proxy is late":              {raises: func(s *stage) { s.starts("q", 3); s.starts("p", 5) }},
-		"the proxy was that of an older hub": {unheard: true, anew: true},
+		"agent never connected":                {},
+		"agent Lease expired":                  {agent: true},
+		"new manager saw the deadline":         {before: func(s *stage, _ *coordinationv1.Lease) { manager(s) }},
+		"new manager did not see the deadline": {raises: func(s *stage) { manager(s); s.starts("p", 5) }, anew: true},
+		"agent renewed its Lease":              {agent: true, before: renew, anew: true},
+		"another proxy detects a restore":      {raises: func(s *stage) { s.starts("q", 5) }, anew: true},
+		"both proxies detect a restore":        {raises: func(s *stage) { s.starts("q", 5); s.starts("p", 5) }, anew: true},
+		"another proxy has an older epoch":     {raises: func(s *stage) { s.starts("q", 3); s.starts("p", 5) }},
+		"proxy status comes from a backup":     {unheard: true, anew: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -67,7 +68,7 @@ func TestARestartProlongsNoWait(t *testing.T) {
 				s.says(s.round(), 6, 3, left)
 				s.says(s.round(), 6, 3, left)
 				time.Sleep(time.Hour)
-				s.starts("p", 6) // Its second restart prolongs neither.
+				s.starts("p", 6) // A second restart does not extend the deadline either.
 				s.starts("q", 4)
 				if left -= time.Hour; c.unheard {
 					left = Wait
@@ -75,7 +76,7 @@ func TestARestartProlongsNoWait(t *testing.T) {
 				s.says(s.round(), 7, 3, left)
 				time.Sleep(left)
 				if is := s.round(); is.Status.AgentEpoch != 7 {
-					t.Errorf("waited for on: %+v", is)
+					t.Errorf("agentEpoch did not advance after the deadline: %+v", is)
 				}
 			})
 		})

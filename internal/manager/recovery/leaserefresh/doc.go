@@ -1,8 +1,6 @@
-// Package leaserefresh turns proxies that a manager has not heard of since it started into one question to each, which it answers by
-// renewing its Lease at once:
+// Package leaserefresh speeds up manager startup by annotating Proxies to request an immediate
+// Lease renewal.
 //
-//	leads, memory is complete ─▶ Fleet: live, not seen renewed ─▶ annotation on its Proxy ─▶ the proxy renews ─▶ Fleet: seen
-//
-// What a manager listed may be of a hub that is not the one that the proxy serves, so it believes a proxy from its first renewal
-// on that it sees itself. Without the question that would take until the next one is due.
+// The objects that a manager lists at startup may come from a backup, so it trusts a proxy's status
+// only after it has seen a renewal. Without the request, it would wait for the next regular one.
 package leaserefresh

@@ -16,28 +16,28 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Options of a Reconciler.
+// Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads the cache and writes.
 	Client client.Client
 	Fleet  *proxytracker.Fleet
 }
 
-// Reconciler asks each Proxy in its queue once.
+// Reconciler requests one Lease renewal from each Proxy in its queue.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
-	// question is this manager's.
+	// requestID is unique to this manager process, so that the annotation changes after a restart.
 	question string
 }
 
-// New returns a reconciler with a question of its own.
+// New returns a Reconciler.
 func New(o Options) *Reconciler {
 	return &Reconciler{Options: o, Queue: &kube.Queue{}, question: string(uuid.NewUUID())}
 }
 
-// Begin queues whom this manager has not heard of. Who comes later is heard of as he comes.
+// EnqueueUnverified enqueues the live proxies that have not renewed their Lease since this manager
+// started. Proxies that register later need no request.
 func (r *Reconciler) Begin() {
 	for _, p := range r.Fleet.All() {
 		if unheard(p) {
@@ -48,7 +48,7 @@ func (r *Reconciler) Begin() {
 
 func unheard(p *ack.Proxy) bool { return p.Unheard() && !p.Out }
 
-// Reconcile asks one proxy, unless it was heard of meanwhile.
+// Reconcile requests a Lease renewal from a proxy, unless it has renewed meanwhile.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	if !slices.ContainsFunc(r.Fleet.All(), func(p *ack.Proxy) bool { return p.Name == req.Name && unheard(p) }) {
 		return reconcile.Result{}, nil
@@ -57,8 +57,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	old := p.DeepCopy()
 	p.Annotations = map[string]string{v1alpha1.AnnotationAsked: r.question}
 	if err := r.Client.Patch(ctx, p, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); client.IgnoreNotFound(err) != nil {
-		return reconcile.Result{}, fmt.Errorf("asking proxy %s to renew its lease: %w", req.Name, err)
+		return reconcile.Result{}, fmt.Errorf("requesting a Lease renewal from proxy %s: %w", req.Name, err)
 	}
-	r.Logger.Debug("a proxy is asked to renew its lease", "proxy", req.Name)
+	r.Logger.Debug("requested proxy Lease renewal", "proxy", req.Name)
 	return reconcile.Result{}, nil
 }

@@ -17,8 +17,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// A manager asks whom it must believe and hasn't heard of: not who is out, dead, or was heard of. It asks each once, and the next
-// manager asks anew.
 func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
@@ -33,7 +31,7 @@ func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
 		}
 		proxies[name], objects = p, append(objects, p)
 	}
-	proxies["fenced"].Spec.Fenced = &v1alpha1.Fence{By: "somebody"}
+	proxies["fenced"].Spec.Fenced = &v1alpha1.Fence{By: "admin"}
 	proxies["frozen"].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}}
 	patches := 0
 	hub := counting{fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).Build(), &patches}
@@ -72,23 +70,22 @@ func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
 	first := asked("listed")
 	for name := range proxies {
 		if got, want := asked(name) != "", name == "listed" || name == "frozen"; got != want {
-			t.Errorf("%s is asked: %v", name, got)
+			t.Errorf("%s: renewal requested = %v, want %v", name, got, want)
 		}
 	}
 	if first == "" || patches != 2 {
-		t.Errorf("asked %q, with %d writes", first, patches)
+		t.Errorf("got request ID %q and %d patches, want an ID and 2 patches", first, patches)
 	}
 	if reconcileAll(New(o)); asked("listed") == first {
-		t.Error("the next manager asks what was answered already")
+		t.Error("new manager reused the previous request ID")
 	}
 	known.SetLease(lease("listed", 2))
 	patches = 0
 	if reconcileAll(New(o)); patches != 1 {
-		t.Errorf("%d writes, and only the frozen one was yet to be heard of", patches)
+		t.Errorf("got %d patches, want 1 for the frozen proxy", patches)
 	}
 }
 
-// counting counts patches.
 type counting struct {
 	client.Client
 	patches *int
