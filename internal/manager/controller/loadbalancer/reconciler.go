@@ -187,3 +187,12 @@ func (r *Reconciler) tell(l *clusterv1.LoadBalancer, reason string) {
 	}
 	r.Events.Event(l, kind, reason, message)
 }
+
+// specVersion returns a key that changes whenever the spec of l changes or l is recreated.
+func contentOf(l *clusterv1.LoadBalancer) string { return fmt.Sprint(l.UID, "/", l.Generation) }
+
+// forget drops the in-memory state of a deleted LoadBalancer.
+func (r *Reconciler) forget(ref ipam.Ref) {
+	r.Metrics.forget(ref)
+	r.turns.Forget(ref.Namespace, ref)
+}
