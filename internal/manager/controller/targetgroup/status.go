@@ -94,7 +94,7 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 		}
 		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonMembersUnhealthy, diag.Message(message+": "+strings.Join(sick, ", ")+"."))
 	case byPort != "":
-		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, diag.Message("Nodes are health checked on each Service's node port instead of kube-proxy's health endpoint: "+byPort+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, diag.Message("Falling back to TCP health checks: "+byPort+"."))
 	default:
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}
