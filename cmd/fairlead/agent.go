@@ -13,20 +13,25 @@ func newAgentCommand(log *app.LogOptions) *cobra.Command {
 	o.LeaderElection.Enabled = false
 	c := &cobra.Command{
 		Use:   "agent",
-		Short: "Give a tenant cluster's Services their addresses",
-		Long: `Runs beside a tenant cluster. Its Services of type LoadBalancer become LoadBalancers in the hub, its Nodes become
-TargetGroups; addresses, conditions and events come back to the Services.
+		Short: "Sync a tenant cluster's Services and Nodes to the hub",
+		Long: `Run the agent for one tenant cluster. The agent creates a LoadBalancer in the hub for each Service
+and TargetGroups for the Nodes. It copies addresses, conditions and events back to the Services.
 
-A Service is served if its spec.loadBalancerClass is PREFIX/CLASS, where CLASS is a LoadBalancerClass of the hub, or if it
-has none, unless --default=false. The annotation fairlead.dev/class chooses a class too. A Service of type NodePort is served
-where its annotation fairlead.dev/expose-nodeport is "true", or PREFIX/CLASS. A Service of type LoadBalancer that a cloud's load
-balancer serves, or another's, stays that one's; where its annotation fairlead.dev/expose-loadbalancer says the same, the hub
-sends to that load balancer's address instead of the nodes. In such a cluster, give the agent --default=false.
+The agent handles these Services:
+  - Type LoadBalancer with spec.loadBalancerClass PREFIX/CLASS, where PREFIX is --class-prefix and
+    CLASS is a LoadBalancerClass in the hub.
+  - Type LoadBalancer without spec.loadBalancerClass, unless --default=false.
+    The annotation fairlead.dev/class also selects a class.
+  - Type NodePort with the annotation fairlead.dev/expose-nodeport set to "true" or PREFIX/CLASS.
+  - Services of another load balancer controller with the annotation
+    fairlead.dev/expose-loadbalancer set to "true" or PREFIX/CLASS. Traffic goes to that load
+    balancer instead of the Nodes. Use --default=false in such a cluster.
 
-A Tenant is its first cluster's: an agent of another one writes nothing, is not ready, and says why in its log and by an
-event. A Service that is missing, though nobody was seen to delete it, keeps its address for a day.
+A Tenant is bound to the first cluster that connects. An agent in any other cluster makes no
+changes, stays unready, and reports the mismatch in its log and an event. If a Service disappears
+without the agent observing its deletion, its address is retained for 24 hours.
 
-Of several agents of one cluster one should work: give each --leader-elect. What is served needs no agent.`,
+Use --leader-elect to run multiple replicas. Existing load balancers keep working without an agent.`,
 		Args: cobra.NoArgs,
 		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
@@ -34,22 +39,22 @@ Of several agents of one cluster one should work: give each --leader-elect. What
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig of the tenant cluster (default: $KUBECONFIG, else ~/.kube/config, else the Pod's own)")
-	f.StringVar(&o.Context, "context", "", "context of that kubeconfig")
-	f.StringVar(&o.HubKubeconfig, "hub-kubeconfig", "", "kubeconfig of the hub")
-	f.StringVar(&o.HubContext, "hub-context", "", "context of that kubeconfig")
-	f.StringVar(&o.HubNamespace, "hub-namespace", "", "this cluster's namespace in the hub (default: the hub kubeconfig's, else the Tenant's name)")
+	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
+	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
+	f.StringVar(&o.HubKubeconfig, "hub-kubeconfig", "", "path to the hub's kubeconfig")
+	f.StringVar(&o.HubContext, "hub-context", "", "name of the context to use in --hub-kubeconfig")
+	f.StringVar(&o.HubNamespace, "hub-namespace", "", "this cluster's namespace in the hub (default: the namespace in --hub-kubeconfig, or the Tenant's name)")
 	f.StringVar(&o.Tenant, "tenant", "", "name of this cluster's Tenant in the hub (default: the hub namespace)")
-	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "what stands before the slash in the spec.loadBalancerClass of Services that are ours")
-	f.BoolVar(&o.Filter.Unclassed, "default", true, "serve Services without spec.loadBalancerClass too")
-	f.BoolVar(&o.Filter.ExposeLoadBalancers, "expose-loadbalancers", false, "expose each Service of type LoadBalancer that another load balancer serves, but those that say fairlead.dev/expose-loadbalancer: \"false\"")
-	f.BoolVar(&o.Management, "management", false, "in Cluster API's management cluster, where that isn't the hub: have the hub serve LoadBalancers over Machines, and hold Machines until its proxies have stopped")
+	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
+	f.BoolVar(&o.Filter.Unclassed, "default", true, "also handle Services that have no spec.loadBalancerClass")
+	f.BoolVar(&o.Filter.ExposeLoadBalancers, "expose-loadbalancers", false, "expose all Services of other load balancer controllers, except those annotated with fairlead.dev/expose-loadbalancer: \"false\"")
+	f.BoolVar(&o.Management, "management", false, "also sync LoadBalancers that target Machines, and drain Machines before deletion; for a Cluster API management cluster that is not the hub")
 	metricsFlags(c, &o.Metrics)
-	f.StringVar(&o.HealthAddress, "health-address", "", "address of /healthz and /readyz alone; empty: none")
-	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "let one of several agents work, by a Lease in the tenant's namespace fairlead-system")
+	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
+	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election, using a Lease in the tenant cluster's fairlead-system namespace")
 	leaderElectionFlags(c, &o.LeaderElection)
 	if err := c.MarkFlagRequired("hub-kubeconfig"); err != nil {
-		panic(err) // no such flag
+		panic(err)
 	}
 	c.AddCommand(newAgentLeaveCommand(log))
 	return c

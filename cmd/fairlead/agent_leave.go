@@ -15,15 +15,17 @@ func newAgentLeaveCommand(log *app.LogOptions) *cobra.Command {
 	o, leave, management := app.AgentOptions{}, cli.LeaveOptions{Agent: true}, false
 	c := &cobra.Command{
 		Use:   "leave",
-		Short: "Let go of a cluster's Services, when its Tenant is gone for good",
-		Long: `An agent lets a Service go once the hub has released what it had. Where the hub, or this cluster's Tenant, is gone
-for good, nobody says so, and Services that are deleted would wait for ever. This takes the agent's finalizer, mark, condition and
-addresses out of all Services of this cluster. It asks no hub. Stop the agent first: it would write them again. What another load
-balancer's controller wrote stays.
+		Short: "Remove the agent's finalizers and status from all Services",
+		Long: `Remove the agent's finalizer, ownership marker, condition and addresses from all Services.
 
-With --management, where the agent ran with that flag, it takes hooks, states and labels off all Machines of Cluster API first, as fairlead
-manager leave does in a hub, then the finalizers off the LoadBalancers over them. That is refused while an agent or a manager leads here,
-unless --force is given. Machines that are paused, or whose Cluster is, are left as they are without --paused, and then no finalizer goes.`,
+Use this command after the hub or this cluster's Tenant was permanently removed. Otherwise deleted
+Services wait forever for the hub to release their addresses. The command does not contact the hub
+or change fields that other controllers wrote. Stop the agent first, or it reverts the cleanup.
+
+With --management, first remove the agent's hooks, annotations and labels from all Cluster API
+Machines, then the finalizers from their LoadBalancers. This fails while an agent or manager is the
+leader in this cluster, unless you use --force. Paused Machines and Machines of paused Clusters are
+skipped unless you use --paused. If any Machine is skipped, no finalizers are removed.`,
 		Args: cobra.NoArgs,
 		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
@@ -36,17 +38,17 @@ unless --force is given. Machines that are paused, or whose Cluster is, are left
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig of the tenant cluster (default: $KUBECONFIG, else ~/.kube/config, else the Pod's own)")
-	f.StringVar(&o.Context, "context", "", "context of that kubeconfig")
-	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "what stands before the slash in the spec.loadBalancerClass of Services that are ours")
-	f.BoolVar(&o.Filter.Unclassed, "default", false, "no other controller serves Services without spec.loadBalancerClass: those that are being deleted are let go though they lack the agent's mark")
-	f.BoolVar(&management, "management", false, "the agent ran with --management: let go of Machines and LoadBalancers over them too")
-	f.BoolVar(&leave.Force, "force", false, "with --management: though an agent or a manager leads, or that can't be told")
-	f.BoolVar(&leave.Paused, "paused", false, "with --management: from Machines too that are paused or move to another hub, or whose Cluster is or does")
+	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
+	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
+	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
+	f.BoolVar(&o.Filter.Unclassed, "default", false, "also clean up terminating Services that have no spec.loadBalancerClass and no ownership marker; use only if no other controller handles such Services")
+	f.BoolVar(&management, "management", false, "also clean up Machines and their LoadBalancers; use if the agent ran with --management")
+	f.BoolVar(&leave.Force, "force", false, "with --management, skip the check for a running agent or manager")
+	f.BoolVar(&leave.Paused, "paused", false, "with --management, also clean up Machines if they or their Cluster are paused or being moved")
 	return c
 }
 
-// leaveMachines takes off Machines what the agent wrote there.
+// cleanupMachines removes the agent's metadata from Machines and their LoadBalancers.
 func leaveMachines(ctx context.Context, o app.AgentOptions, leave cli.LeaveOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "cli")
 	if err != nil {
@@ -61,13 +63,13 @@ func leaveMachines(ctx context.Context, o app.AgentOptions, leave cli.LeaveOptio
 		return err
 	}
 	l, err := hub.Leave(ctx, leave, func(m cli.LeaveLine) {
-		o.Logger.Info("Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "takes", m.Takes, "message", m.Message)
+		o.Logger.Info("processed Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "takes", m.Takes, "message", m.Message)
 	})
 	if err != nil {
 		return err
 	}
 	if l.State != cli.LeaveDone {
-		return fmt.Errorf("not all Machines are let go: %s: %s", l.Message, l.Fix)
+		return fmt.Errorf("failed to clean up all Machines: %s. %s", l.Message, l.Fix)
 	}
 	o.Logger.Info(l.Message)
 	return nil

@@ -11,7 +11,6 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// What config/ starts our commands with is what they understand.
 func TestConfigStartsWhatThereIs(t *testing.T) {
 	commands := map[string][]string{}
 	for file, container := range map[string]string{"manager/manager.yaml": "manager", "agent/agent.yaml": "agent", "proxy/proxy.yaml": "proxy"} {
@@ -24,12 +23,12 @@ func TestConfigStartsWhatThereIs(t *testing.T) {
 	for _, unit := range units {
 		_, line, ok := strings.Cut(read(t, unit), "\nExecStart=")
 		if !ok {
-			t.Fatalf("%s starts nothing", unit)
+			t.Fatalf("%s has no ExecStart line", unit)
 		}
 		line, _, _ = strings.Cut(line, "\n")
 		words := strings.Fields(line)
 		if filepath.Base(words[0]) != "fairlead" {
-			t.Errorf("%s starts %s", unit, words[0])
+			t.Errorf("%s starts %s, want fairlead", unit, words[0])
 		}
 		commands[unit] = words[1:]
 	}
@@ -50,7 +49,8 @@ func TestConfigStartsWhatThereIs(t *testing.T) {
 	}
 }
 
-// argumentsOf are a container's arguments, with its environment put in.
+// containerArgs returns a container's arguments, and checks that every environment variable they
+// reference is defined.
 func argumentsOf(t *testing.T, file, container string) []string {
 	t.Helper()
 	for _, document := range strings.Split(read(t, filepath.Join("../../config", file)), "\n---\n") {
@@ -70,7 +70,7 @@ func argumentsOf(t *testing.T, file, container string) []string {
 			}
 			for _, m := range regexp.MustCompile(`\$\((\w+)\)`).FindAllStringSubmatch(strings.Join(c.Args, " "), -1) {
 				if !known[m[1]] {
-					t.Errorf("%s: nothing sets $(%s)", file, m[1])
+					t.Errorf("%s: environment variable $(%s) is not defined", file, m[1])
 				}
 			}
 			return c.Args

@@ -11,7 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/cli/command"
 )
 
-// A script tells "not served" (1) from "could not be asked" (2).
+// Usage and connection errors exit with code 2, so that scripts can distinguish them from an
+// unhealthy result (code 1).
 func TestExitCodes(t *testing.T) {
 	unreachable := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := os.WriteFile(unreachable, []byte(`
@@ -37,12 +38,12 @@ current-context: c
 		"explain address 192.0.2.1":                     "connection refused",
 		"explain proxy":                                 "accepts 1 arg",
 		"explain proxy edge-1":                          "connection refused",
-		"explain proxy edge-1 --timeout -1s":            "--timeout -1s: must be more than 0s",
+		"explain proxy edge-1 --timeout -1s":            "--timeout -1s: must be greater than 0",
 		"check extra":                                   "extra",
-		"check --tenant prod-eu":                        "--tenant and --tenant-kubeconfig go together",
+		"check --tenant prod-eu":                        "--tenant and --tenant-kubeconfig must be used together",
 		"check":                                         "connection refused",
-		"drain node node-1 --hub-namespace a":           "give --tenant-kubeconfig, or --dry-run",
-		"drain node node-1 --tenant a --undo --dry-run": "--undo goes with neither --dry-run nor --force",
+		"drain node node-1 --hub-namespace a":           "--tenant-kubeconfig is required",
+		"drain node node-1 --tenant a --undo --dry-run": "--undo cannot be used with --dry-run or --force",
 		"drain node node-1 --dry-run":                   "--tenant",
 		"drain node node-1 --hub-namespace a --dry-run": "connection refused",
 		"drain target":                                  "accepts between 1 and 2 arg",

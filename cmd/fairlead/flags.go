@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// process makes a command's RunE of what runs until its context ends, with a logger to stderr.
+// runWithLogger returns a cobra RunE function that calls run with a logger that writes to stderr.
 func process(log *app.LogOptions, run func(context.Context, *slog.Logger) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		logger, err := app.NewLogger(os.Stderr, *log)
@@ -20,21 +20,20 @@ func process(log *app.LogOptions, run func(context.Context, *slog.Logger) error)
 	}
 }
 
-// leaderElectionFlags adds the flags of a component of which several may run, but for --leader-elect itself.
+// addLeaderElectionFlags adds the leader election timing flags. The caller adds --leader-elect.
 func leaderElectionFlags(c *cobra.Command, e *app.LeaderElection) {
 	f := c.Flags()
-	f.DurationVar(&e.LeaseDuration, "leader-elect-lease-duration", e.LeaseDuration, "how long a leader that is silent stays one")
-	f.DurationVar(&e.RenewDeadline, "leader-elect-renew-deadline", e.RenewDeadline, "how long a leader tries to renew before it steps down")
-	f.DurationVar(&e.RetryPeriod, "leader-elect-retry-period", e.RetryPeriod, "time between two tries")
+	f.DurationVar(&e.LeaseDuration, "leader-elect-lease-duration", e.LeaseDuration, "how long standby replicas wait before taking over a Lease that is not renewed")
+	f.DurationVar(&e.RenewDeadline, "leader-elect-renew-deadline", e.RenewDeadline, "how long the leader tries to renew its Lease before it steps down")
+	f.DurationVar(&e.RetryPeriod, "leader-elect-retry-period", e.RetryPeriod, "interval between attempts to acquire or renew the Lease")
 }
 
-// metricsFlags adds the flags of what a process shows of itself.
 func metricsFlags(c *cobra.Command, o *app.MetricsOptions) {
 	f := c.Flags()
-	f.StringVar(&o.Address, "metrics-address", "", "address of /metrics, /healthz and /readyz; empty: none")
-	f.BoolVar(&o.Secure, "metrics-secure", false, "serve these by TLS, and /metrics to those alone whose token the API server knows, and allows to get it")
-	f.StringVar(&o.CertDir, "metrics-cert-dir", "", "directory of tls.crt and tls.key for that, which may change; empty: a certificate of its own making")
+	f.StringVar(&o.Address, "metrics-address", "", "listen address for /metrics, /healthz and /readyz (default: disabled)")
+	f.BoolVar(&o.Secure, "metrics-secure", false, "serve --metrics-address over TLS, and require an authorized bearer token for /metrics")
+	f.StringVar(&o.CertDir, "metrics-cert-dir", "", "directory with tls.crt and tls.key for --metrics-secure, reloaded on change (default: a self-signed certificate)")
 	if err := c.MarkFlagDirname("metrics-cert-dir"); err != nil {
-		panic(err) // no such flag
+		panic(err)
 	}
 }

@@ -15,20 +15,20 @@ func newLeaveCommand(log *app.LogOptions) *cobra.Command {
 	o := app.LeaveOptions{}
 	c := &cobra.Command{
 		Use:   "leave",
-		Short: "Stop a proxy for good: empty its data plane, and tell the hub that it has left",
-		Long: `Takes a proxy away from this host, so that nothing waits for it any more. (SIGTERM is a restart: the hub goes on to count
-the proxy, and no address that it may serve goes to anybody else.)
+		Short: "Drain the proxy on this host and permanently take it out of service",
+		Long: `Permanently take the proxy on this host out of service. Stopping the process is not enough: the hub
+expects a stopped proxy to return, and does not reallocate addresses that it may still serve.
 
-The process that runs under this name and state directory closes its listeners, lets open connections end for up to --timeout and
-cuts the others, takes its rules and addresses away from this host, removes its last-good file, writes phase Left to its Proxy,
-and ends with code 0. If none runs, this command does the same by itself. Once begun it can't be undone, and goes on if this
-command is interrupted. Starting the proxy again later registers it anew.
+The running proxy closes its listeners and drains connections for up to --timeout. It then removes
+its rules, addresses and checkpoint from the host, sets its Proxy's phase to Decommissioned, and
+exits with code 0. If no proxy is running, this command performs those steps. Interrupting the
+command does not cancel them. A proxy that is started again later registers as a new one.
 
-What starts the process again whatever its exit code (systemd with Restart=always) must be stopped before. Route the traffic
-elsewhere first.
+Before you begin, route traffic away from the host, and stop any supervisor that restarts the proxy
+after a successful exit, such as a systemd unit with Restart=always.
 
-It needs the hub: if that is away nothing is changed. With --force it leaves all the same, unheard; then fence or delete the
-Proxy in the hub.`,
+If the hub is unreachable, the command changes nothing. Use --force to continue anyway, then fence
+or delete the Proxy in the hub.`,
 		Example: `  fairlead proxy leave --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead
   fairlead proxy leave --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead --dataplane nftables --timeout 30s`,
 		Args:              cobra.NoArgs,
@@ -38,20 +38,20 @@ Proxy in the hub.`,
 			return app.LeaveProxy(ctx, o)
 		}),
 	}
-	host, _ := os.Hostname() // unknown: --name must be set
+	host, _ := os.Hostname() // If this fails, the user must set --name.
 	f := c.Flags()
-	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig of the hub, of this proxy's identity (default: $KUBECONFIG, else ~/.kube/config, else the Pod's own)")
-	f.StringVar(&o.Context, "context", "", "context of the kubeconfig")
-	f.StringVar(&o.Name, "name", host, "name of the proxy, as its process has it")
-	f.StringVar(&o.StateDir, "state-dir", "", "state directory of the proxy, as its process has it; empty: it has none, or it is lost, and no process runs")
-	f.StringVar(&o.Dataplane, "dataplane", "", "what carried the traffic, where no process runs: "+strings.Join(app.Dataplanes(), ", ")+" (default: what its Proxy says)")
-	f.DurationVar(&o.Timeout, "timeout", 5*time.Minute, "how long open connections may run on before they are cut")
-	f.BoolVar(&o.Force, "force", false, "leave although the hub can't be told")
+	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the hub kubeconfig with this proxy's credentials (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
+	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
+	f.StringVar(&o.Name, "name", host, "name of the proxy to decommission")
+	f.StringVar(&o.StateDir, "state-dir", "", "state directory of the proxy; omit only if the proxy is stopped and the directory does not exist")
+	f.StringVar(&o.Dataplane, "dataplane", "", "data plane to clean up if the proxy is not running: "+strings.Join(app.Dataplanes(), ", ")+" (default: from the Proxy's status)")
+	f.DurationVar(&o.Timeout, "timeout", 5*time.Minute, "how long to drain open connections before closing them")
+	f.BoolVar(&o.Force, "force", false, "continue even if the hub is unreachable")
 	if err := c.RegisterFlagCompletionFunc("dataplane", cobra.FixedCompletions(app.Dataplanes(), cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // no such flag
+		panic(err)
 	}
 	if err := c.MarkFlagDirname("state-dir"); err != nil {
-		panic(err) // no such flag
+		panic(err)
 	}
 	return c
 }

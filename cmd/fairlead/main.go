@@ -15,9 +15,9 @@ func main() { os.Exit(command.Execute(newRootCommand())) }
 func newRootCommand() *cobra.Command {
 	log := &app.LogOptions{}
 	root := command.NewRoot()
-	root.PersistentFlags().StringVar(&log.Format, "log-format", "text", "how processes log: text or json")
+	root.PersistentFlags().StringVar(&log.Format, "log-format", "text", "log format: text or json")
 	debug := ""
-	root.PersistentFlags().StringVar(&debug, "debug-address", "", "address of /debug/pprof/; empty: none")
+	root.PersistentFlags().StringVar(&debug, "debug-address", "", "listen address for /debug/pprof/ (default: disabled)")
 	root.PersistentPreRunE = func(*cobra.Command, []string) error {
 		if debug == "" {
 			return nil
@@ -28,7 +28,7 @@ func newRootCommand() *cobra.Command {
 		}
 		return err
 	}
-	root.PersistentFlags().StringVar(&log.Level, "log-level", "info", "what processes log: debug, info, warn or error")
+	root.PersistentFlags().StringVar(&log.Level, "log-level", "info", "log level: debug, info, warn or error")
 	root.AddCommand(newAgentCommand(log), newManagerCommand(log), newProxyCommand(log))
 	return root
 }

@@ -15,12 +15,14 @@ func newManagerCommand(log *app.LogOptions) *cobra.Command {
 	o := app.ManagerOptions{LeaderElection: app.DefaultLeaderElection()}
 	c := &cobra.Command{
 		Use:   "manager",
-		Short: "Grant addresses and judge what is served, in the hub",
-		Long: `Runs the hub's controllers: Tenants, classes, address pools, the ledger, LoadBalancers and TargetGroups; endpoints of Cluster
-API's Clusters, and their control planes and infrastructure that somebody else runs.
+		Short: "Run the controllers that allocate addresses and report status",
+		Long: `Run the hub's controllers. They reconcile Tenants, LoadBalancerClasses, AddressPools, Addresses,
+LoadBalancers and TargetGroups. For Cluster API, they also reconcile cluster endpoints and
+externally managed control planes and infrastructure.
 
-Several may run: one leads, by the Lease fairlead-manager in the namespace fairlead-system, which must exist. The others know
-as much and take over within seconds. Nothing that is served needs a manager; what is new waits for one.`,
+Replicas elect a leader with the Lease fairlead-manager in the namespace fairlead-system, which must
+exist. A standby replica takes over within seconds. Existing load balancers keep working without a
+manager, but new ones stay pending.`,
 		Args: cobra.NoArgs,
 		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
@@ -29,12 +31,12 @@ as much and take over within seconds. Nothing that is served needs a manager; wh
 	}
 	c.AddCommand(command.NewManagerCleanup())
 	f := c.Flags()
-	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig of the hub (default: $KUBECONFIG, else ~/.kube/config, else the Pod's own)")
-	f.StringVar(&o.Context, "context", "", "context of the kubeconfig")
+	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the hub's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
+	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
 	metricsFlags(c, &o.Metrics)
-	f.StringVar(&o.HealthAddress, "health-address", "", "address of /healthz and /readyz alone; empty: none")
-	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "let one of several managers lead")
+	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
+	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election")
 	leaderElectionFlags(c, &o.LeaderElection)
-	f.StringSliceVar(&o.Controllers, "controllers", manager.All(), "which to run: "+strings.Join(manager.All(), ", "))
+	f.StringSliceVar(&o.Controllers, "controllers", manager.All(), "controllers to run: "+strings.Join(manager.All(), ", "))
 	return c
 }

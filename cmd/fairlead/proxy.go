@@ -15,37 +15,39 @@ func newProxyCommand(log *app.LogOptions) *cobra.Command {
 	o := app.ProxyOptions{}
 	c := &cobra.Command{
 		Use:   "proxy",
-		Short: "Serve the LoadBalancers of a pool on this host",
-		Long: `Watches the hub and serves, on this host, all LoadBalancers whose class names the pool. It registers itself as a Proxy
-of that name and reports there how far it has come. While the hub is away it serves on; with --state-dir it also starts without it.
+		Short: "Run a proxy that forwards load balancer traffic on this host",
+		Long: `Run a proxy that serves all LoadBalancers whose class uses the proxy pool --pool. The proxy
+registers a Proxy object in the hub and reports its status there. It keeps serving while the hub is
+unreachable. With --state-dir, it can also start without the hub.
 
-It stops on SIGTERM: listeners are closed, and open connections may run on for --shutdown-timeout. That is a restart, not a
-goodbye: see fairlead proxy leave.
+On SIGTERM, the proxy closes its listeners and drains connections for up to --shutdown-timeout. The
+hub expects it to return. To remove it permanently, use "fairlead proxy decommission".
 
-To restart or upgrade it without a client noticing, start the new process beside the running one, with the same --name and
---state-dir: it takes over the sockets and the running UDP flows, and the old one returns by itself once its last connection
-has ended, or --handover-timeout is over. (With data planes that outlive this process there is nothing to take over: stop, then start.)`,
+For a hot restart or upgrade, start a second process with the same --name and --state-dir. It takes
+over the sockets and UDP flows. The old process exits when its last connection closes, or after
+--handover-timeout. The nftables data plane keeps forwarding without a process, so with nftables,
+stop the old process and then start the new one.`,
 		Args: cobra.NoArgs,
 		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
 			return app.RunProxy(ctx, o)
 		}),
 	}
-	host, _ := os.Hostname() // unknown: --name must be set
+	host, _ := os.Hostname() // If this fails, the user must set --name.
 	f := c.Flags()
-	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "kubeconfig of the hub (default: $KUBECONFIG, else ~/.kube/config, else the Pod's own)")
-	f.StringVar(&o.Context, "context", "", "context of the kubeconfig")
+	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the hub's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
+	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
 	f.StringVar(&o.Name, "name", host, "name of this proxy, unique in the hub")
-	f.StringVar(&o.Pool, "pool", "", "pool that this proxy belongs to; proxies of one pool serve the same addresses")
-	f.StringVar(&o.Zone, "zone", "", "zone that this host is in")
-	f.StringSliceVar(&o.Addresses, "address", nil, "this host's own addresses, as clients reach them: AddressPools of proxyHosts are served there")
-	f.StringVar(&o.Dataplane, "dataplane", "builtin", "what carries the traffic: "+strings.Join(app.Dataplanes(), ", "))
-	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO prefixes: addresses of FROM arrive at this host as those of TO (builtin only)")
-	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "on how many members a connection is tried; 0: on three (builtin only)")
-	f.StringVar(&o.StateDir, "state-dir", "", "directory, this proxy's own, of the last-good file, which is served when this starts while the hub is away, and of the socket through which the next process takes over; empty: neither is kept")
+	f.StringVar(&o.Pool, "pool", "", "proxy pool to join; all proxies in a pool serve the same addresses")
+	f.StringVar(&o.Zone, "zone", "", "topology zone of this host")
+	f.StringSliceVar(&o.Addresses, "address", nil, "IP addresses at which clients reach this host; used by AddressPools with spec.proxyHosts")
+	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
+	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (builtin only)")
+	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (builtin only)")
+	f.StringVar(&o.StateDir, "state-dir", "", "directory for this proxy's checkpoint and hot restart socket; required for hot restarts and for starting while the hub is unreachable")
 	metricsFlags(c, &o.Metrics)
-	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long connections may run on after the next process took over; 0: until they end")
-	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long connections may run on after SIGTERM, where no other process took over")
+	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long the old process drains connections after a hot restart; 0 means no limit")
+	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM, except in a hot restart")
 	c.AddCommand(newLeaveCommand(log), newPurgeCommand(log))
 	return c
 }

@@ -13,13 +13,14 @@ func newPurgeCommand(log *app.LogOptions) *cobra.Command {
 	var dataplane string
 	c := &cobra.Command{
 		Use:   "purge",
-		Short: "Take away from this host what a data plane left",
-		Long: `A data plane in the kernel serves on when its proxy stops, and the addresses that any put on this host outlive a
-process that was killed. This takes away what the named one left: rules, and addresses. Open connections are lost. Stop
-all proxies of this host that have this data plane first.`,
+		Short: "Remove a data plane's rules and addresses from this host",
+		Long: `Remove the rules and IP addresses that a data plane left on this host. The nftables data plane keeps
+forwarding after its proxy stops, and any data plane can leave addresses behind if it is killed.
+
+This command breaks open connections. First stop all proxies on this host that use the data plane.`,
 		Args: cobra.NoArgs,
 		RunE: process(log, func(_ context.Context, logger *slog.Logger) error { return app.Purge(dataplane, logger) }),
 	}
-	c.Flags().StringVar(&dataplane, "dataplane", "nftables", "the data plane: "+strings.Join(app.Dataplanes(), ", "))
+	c.Flags().StringVar(&dataplane, "dataplane", "nftables", "data plane to clean up: "+strings.Join(app.Dataplanes(), ", "))
 	return c
 }

@@ -14,12 +14,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// unhold takes off a management cluster's LoadBalancers over Machines what holds them until a hub has let go: nobody would say so.
+// removeAgentFinalizers removes the agent's finalizers from all LoadBalancers that target Machines.
+// Without a hub, the finalizers would block deletion forever.
 func (h *Hub) unhold(ctx context.Context, out *Leave) error {
 	all, o := &clusterv1.LoadBalancerList{}, &Objects{}
 	found, err := list(ctx, h, o, "loadbalancers", all, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items })
 	if err == nil && o.hidden("loadbalancers") {
-		err = errors.New("you may not list LoadBalancers of all namespaces, whose finalizers are to go: use the kubeconfig of Cluster API's operator")
+		err = errors.New("no permission to list LoadBalancers in all namespaces; use an administrator's kubeconfig for the management cluster")
 	}
 	if err != nil {
 		return err
@@ -39,7 +40,7 @@ func (h *Hub) unhold(ctx context.Context, out *Leave) error {
 	if len(failed) > 0 {
 		return errors.Join(failed...)
 	}
-	out.Message += fmt.Sprintf(", and %s no finalizer of its", count(freed, "LoadBalancer"))
+	out.Message += fmt.Sprintf("; removed finalizers from %s", count(freed, "LoadBalancer"))
 	return nil
 }
 
@@ -64,7 +65,7 @@ func (h *Hub) unholdOne(ctx context.Context, l *clusterv1.LoadBalancer) error {
 		return err
 	})
 	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("writing LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
+		return fmt.Errorf("removing finalizers from LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil
 }

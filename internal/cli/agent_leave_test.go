@@ -12,7 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// held is a LoadBalancer over Machines as an agent with --management holds it.
+// mirroredLoadBalancer returns a LoadBalancer with the finalizers and annotation that an agent adds
+// with --management.
 func held(name string, change func(*clusterv1.LoadBalancer)) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
@@ -26,7 +27,7 @@ func held(name string, change func(*clusterv1.LoadBalancer)) *clusterv1.LoadBala
 	return l
 }
 
-// What an agent wrote to Machines goes first, then what holds their LoadBalancers: each may be deleted then.
+// The cleanup removes the LoadBalancers' finalizers only after all Machines are clean.
 func TestAnAgentLeaves(t *testing.T) {
 	machine := ofClusterAPI("Machine", "m1", hookedBy(nil))
 	paused := ofClusterAPI("Machine", "m2", hookedBy(map[string]string{clusterv1.PausedAnnotation: ""}))
@@ -39,13 +40,13 @@ func TestAnAgentLeaves(t *testing.T) {
 		says    string
 		frees   bool
 	}{
-		"all of it":           {[]client.Object{machine}, LeaveOptions{}, LeaveDone, "1 Machine carry nothing of an agent's any more, and 1 LoadBalancer no finalizer of its", true},
-		"nothing to take off": {nil, LeaveOptions{}, LeaveDone, "1 LoadBalancer", true},
-		"an agent leads":      {[]client.Object{machine, agent}, LeaveOptions{}, LeaveRefused, "agent a leads", false},
-		"a manager leads":     {[]client.Object{machine, leadership("b", time.Second)}, LeaveOptions{}, LeaveRefused, "manager b leads", false},
-		"though one does":     {[]client.Object{machine, agent}, LeaveOptions{Force: true}, LeaveDone, "1 Machine", true},
-		"a Machine is paused": {[]client.Object{machine, paused}, LeaveOptions{}, LeaveLeft, "clusters/m2: it is paused", false},
-		"a dry run":           {[]client.Object{machine}, LeaveOptions{DryRun: true}, LeavePlanned, "", false},
+		"cleans up everything":     {[]client.Object{machine}, LeaveOptions{}, LeaveDone, "cleaned up 1 Machine; removed finalizers from 1 LoadBalancer", true},
+		"no Machines":              {nil, LeaveOptions{}, LeaveDone, "1 LoadBalancer", true},
+		"agent is running":         {[]client.Object{machine, agent}, LeaveOptions{}, LeaveRefused, "agent a is the leader", false},
+		"manager is running":       {[]client.Object{machine, leadership("b", time.Second)}, LeaveOptions{}, LeaveRefused, "manager b is the leader", false},
+		"force ignores the leader": {[]client.Object{machine, agent}, LeaveOptions{Force: true}, LeaveDone, "1 Machine", true},
+		"a Machine is paused":      {[]client.Object{machine, paused}, LeaveOptions{}, LeaveLeft, "clusters/m2: it is paused", false},
+		"a dry run":                {[]client.Object{machine}, LeaveOptions{DryRun: true}, LeavePlanned, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			other := held("nodes", func(l *clusterv1.LoadBalancer) {
@@ -55,7 +56,7 @@ func TestAnAgentLeaves(t *testing.T) {
 			c.options.Agent = true
 			l, err := h.Leave(t.Context(), c.options, func(LeaveLine) {})
 			if err != nil || l.State != c.state || !strings.Contains(l.Message, c.says) {
-				t.Errorf("%s: %s, %v", l.State, l.Message, err)
+				t.Errorf("got %s %q, error %v; want %s %q", l.State, l.Message, err, c.state, c.says)
 			}
 			for name, want := range map[string]bool{"api": c.frees, "nodes": false} {
 				is := &clusterv1.LoadBalancer{}
@@ -70,18 +71,17 @@ func TestAnAgentLeaves(t *testing.T) {
 	}
 }
 
-// What an agent with --management lacks is said of the management cluster.
 func TestAManagementClusterIsChecked(t *testing.T) {
 	for name, c := range map[string]struct {
 		management ManagementFacts
 		want       string
 	}{
-		"all is well":     {ManagementFacts{HubUID: "hub", Rights: []Rights{{Area: areaManagement, Identity: "x", Needs: 3}}}, ""},
-		"the hub itself":  {ManagementFacts{HubUID: "here"}, "broken cluster: it is the hub itself"},
-		"a manager there": {ManagementFacts{HubUID: "hub", Manager: "manager m leads"}, "broken manager: manager m leads"},
-		"no Cluster API":  {ManagementFacts{HubUID: "hub", Unserved: []string{"Machine"}}, "warning Machine: "},
-		"a kind missing":  {ManagementFacts{HubUID: "hub", Installed: []Installed{{Area: areaManagement, Kind: "CustomResourceDefinition", Name: "y", State: InstalledMissing}}}, "broken CustomResourceDefinition y: it is missing"},
-		"a right missing": {ManagementFacts{HubUID: "hub", Rights: []Rights{{Area: areaManagement, Identity: "x", Needs: 3, Lacks: []string{"patch machines"}, Fix: installedFix(areaManagement)}}}, "broken x: may not patch machines"},
+		"no problems":         {ManagementFacts{HubUID: "hub", Rights: []Rights{{Area: areaManagement, Identity: "x", Needs: 3}}}, ""},
+		"cluster is the hub":  {ManagementFacts{HubUID: "here"}, "broken cluster: this cluster is the hub"},
+		"conflicting manager": {ManagementFacts{HubUID: "hub", Manager: "manager m is the leader"}, "broken manager: manager m is the leader"},
+		"no Cluster API":      {ManagementFacts{HubUID: "hub", Unserved: []string{"Machine"}}, "warning Machine: "},
+		"missing CRD":         {ManagementFacts{HubUID: "hub", Installed: []Installed{{Area: areaManagement, Kind: "CustomResourceDefinition", Name: "y", State: InstalledMissing}}}, "broken CustomResourceDefinition y: not found"},
+		"missing permission":  {ManagementFacts{HubUID: "hub", Rights: []Rights{{Area: areaManagement, Identity: "x", Needs: 3, Lacks: []string{"patch machines"}, Fix: installedFix(areaManagement)}}}, "broken x: lacks permission to patch machines"},
 	} {
 		r := Report{}
 		r.management(&ClusterFacts{UID: "here", Management: &c.management})
@@ -93,7 +93,7 @@ func TestAManagementClusterIsChecked(t *testing.T) {
 			if x.State != OK {
 				bad = append(bad, string(x.State)+" "+x.Object+": "+x.Message)
 				if x.Fix == "" {
-					t.Errorf("%s: %s says no fix", name, x.Message)
+					t.Errorf("%s: %s has no suggested fix", name, x.Message)
 				}
 			}
 		}

@@ -21,7 +21,8 @@ func (o *Objects) describeBackend(l *clusterv1.LoadBalancer) translate.BackendDe
 	return translate.BackendOf(l, class).Describe(l, class)
 }
 
-// givenTo is the LoadBalancer that shows an address that no pool gave; nil: none does.
+// findDelegatedOwner returns the LoadBalancer that got address a from its backend instead of an
+// AddressPool, or nil if there is none.
 func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 	for _, l := range o.LoadBalancers {
 		if o.backendOf(l).Delegated && slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
@@ -31,8 +32,8 @@ func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 	return nil
 }
 
-// readyRung counts the members of what a Service of the hub serves: nothing is checked there, and tenants' agents say which nodes
-// are ready.
+// readinessStage counts the ready targets of a LoadBalancer that is backed by a Service in the hub.
+// That backend runs no health checks and relies on the readiness that agents report.
 func readyRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: OK}
 	good, all := 0, 0
@@ -45,25 +46,25 @@ func readyRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 				continue
 			}
 			if len(r.Evidence) < shownEvidence {
-				text := "gets no new connection"
+				text := "receives no new connections"
 				if g.Drains(i) {
 					text = "draining"
 				} else if !ready(t) {
-					text = "not ready, by its cluster"
+					text = "not ready"
 				}
 				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(t.Name + " " + t.ServedAddress() + " " + text)})
 			}
 		}
 	}
-	r.Message = fmt.Sprintf("%d of %d are ready, by what their cluster says: nothing is checked", good, all)
+	r.Message = fmt.Sprintf("%d of %d are ready according to their cluster (no health checks)", good, all)
 	switch {
 	case all == 0:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "no TargetGroup that the selector matches has a target"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
 	case good < all:
 		r.State = Warning
 	}
 	return r
 }
 
-// ready: the target's cluster doesn't say otherwise.
+// isReady reports whether t is ready. Unknown readiness counts as ready.
 func ready(t *v1alpha1.Target) bool { return t.Ready == nil || *t.Ready }

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Areas of checks, in the order in which they are printed: each needs those before.
+// Check areas, in output order. Each area depends on the previous ones.
 const (
 	areaHub      = "hub"
 	areaKinds    = "kinds"
@@ -32,10 +32,11 @@ const (
 // oldestTestedMinor is the oldest minor version of Kubernetes that Fairlead is tested with.
 const oldestTestedMinor = 34
 
-// aheadTolerance is how far a host's clock may be ahead of the hub's; by then its Leases look younger than they are.
+// maxClockSkew is how far a proxy's clock may be ahead of the hub's before check warns. A fast
+// clock makes an expired Lease look current.
 const aheadTolerance = 5 * time.Second
 
-// Diagnose judges whether all parts are there, can reach one another and may do what they must.
+// Diagnose verifies installation, connectivity and RBAC permissions from the collected facts.
 func Diagnose(f *Facts) Report {
 	r := Report{Now: f.Now, Checks: []Check{}}
 	r.server(areaHub, "hub", f.Server)
@@ -72,7 +73,7 @@ func (r *Report) server(area, object string, s Server) {
 	r.add(c)
 }
 
-// installedFix is how objects of an area are installed.
+// installCommand returns the command that installs the manifests of an area.
 func installedFix(area string) string {
 	switch area {
 	case areaKinds:
@@ -85,7 +86,8 @@ func installedFix(area string) string {
 	return "kubectl apply -k config/rbac/hub"
 }
 
-// installed tells what is amiss one by one, an area after the other, and counts the rest.
+// checkInstalled adds a check for each manifest that has a problem, and one summary per area for
+// the rest.
 func (r *Report) installed(all []Installed) {
 	var areas []string
 	for _, i := range all {
@@ -102,11 +104,11 @@ func (r *Report) installed(all []Installed) {
 			case i.Area != area:
 				continue
 			case i.State == InstalledMissing:
-				c.State, c.Message = Broken, "it is missing"
+				c.State, c.Message = Broken, "not found"
 			case i.State == InstalledDifferent:
-				c.State, c.Message = Warning, "it is not as this version brings it: another version's, or changed by hand"
+				c.State, c.Message = Warning, "differs from this version's manifest; it is from another version or was edited"
 			case i.State == InstalledHidden:
-				c.State, c.Message, c.Fix = Skipped, "you may not look at it", "Ask with the identity of a cluster administrator."
+				c.State, c.Message, c.Fix = Skipped, "no permission to read this object", "Use a cluster administrator's kubeconfig."
 			case i.State == InstalledUnserved:
 				unserved = append(unserved, c.Object)
 				continue
@@ -117,29 +119,29 @@ func (r *Report) installed(all []Installed) {
 			r.add(c)
 		}
 		if len(unserved) > 0 {
-			r.add(Check{Area: area, Object: diag.List(unserved, shownNames), State: Warning, Message: "the API server doesn't serve these kinds: of a server without priority and fairness, a busy tenant may hold up others",
-				Fix: "Have the API server serve them (--enable-priority-and-fairness), then: " + installedFix(area)})
+			r.add(Check{Area: area, Object: diag.List(unserved, shownNames), State: Warning, Message: "the API server does not serve these kinds; without API Priority and Fairness, a busy tenant can slow down others",
+				Fix: "Start the API server with --enable-priority-and-fairness, then run: " + installedFix(area)})
 		}
 		if good > 0 {
-			r.add(Check{Area: area, Object: count(good, "object"), State: OK, Message: "there"})
+			r.add(Check{Area: area, Object: count(good, "object"), State: OK, Message: "installed"})
 		}
 	}
 }
 
 func (r *Report) rights(all []Rights) {
 	for _, x := range all {
-		c := Check{Area: x.Area, Object: x.Identity, State: OK, Message: fmt.Sprintf("may do all %d things that it must", x.Needs)}
+		c := Check{Area: x.Area, Object: x.Identity, State: OK, Message: fmt.Sprintf("has all %d required permissions", x.Needs)}
 		switch {
 		case x.Hidden:
-			c.State, c.Message, c.Fix = Skipped, "you may not ask what others may do", "Ask with an identity that may create subjectaccessreviews."
+			c.State, c.Message, c.Fix = Skipped, "no permission to create SubjectAccessReviews", "Use a cluster administrator's kubeconfig."
 		case len(x.Lacks) > 0:
-			c.State, c.Message, c.Fix = Broken, fmt.Sprintf("may not %s", diag.List(x.Lacks, shownNames)), x.Fix
+			c.State, c.Message, c.Fix = Broken, fmt.Sprintf("lacks permission to %s", diag.List(x.Lacks, shownNames)), x.Fix
 		}
 		r.add(c)
 	}
 }
 
-// versions compares what runs.
+// checkVersions warns if any component runs a different version than the CLI.
 func (r *Report) versions(f *Facts) {
 	by := map[string][]string{}
 	if lease := f.lease(v1alpha1.SystemNamespace, managerLease); lease != nil {
@@ -157,7 +159,7 @@ func (r *Report) versions(f *Facts) {
 			by[v] = append(by[v], "agent of "+t.Name)
 		}
 	}
-	c := Check{Area: areaVersions, Object: "manager, proxies and agents", State: OK, Message: fmt.Sprintf("all are of this version, %s", f.Version)}
+	c := Check{Area: areaVersions, Object: "manager, proxies and agents", State: OK, Message: fmt.Sprintf("all run version %s", f.Version)}
 	var texts []string
 	for _, v := range slices.Sorted(maps.Keys(by)) {
 		slices.Sort(by[v])
@@ -165,10 +167,10 @@ func (r *Report) versions(f *Facts) {
 	}
 	switch {
 	case len(by) == 0:
-		c.State, c.Message = Skipped, "none has said its version"
+		c.State, c.Message = Skipped, "no component has reported its version"
 	case len(by) > 1 || by[f.Version] == nil:
-		c.State, c.Message = Warning, fmt.Sprintf("this program is %s; %s", f.Version, strings.Join(texts, "; "))
-		c.Fix = "Nothing during an upgrade; else bring all to one version, in the order of docs/upgrading.md."
+		c.State, c.Message = Warning, fmt.Sprintf("version skew: the CLI is %s; %s", f.Version, strings.Join(texts, "; "))
+		c.Fix = "This is expected during an upgrade. Otherwise, upgrade all components to the same version."
 	}
 	r.add(c)
 }
@@ -176,28 +178,29 @@ func (r *Report) versions(f *Facts) {
 func (r *Report) manager(f *Facts) {
 	c := Check{Area: areaManager, Object: "manager", State: OK}
 	if f.hidden("leases") {
-		c.State, c.Message = Skipped, "Leases are not visible to you"
+		c.State, c.Message = Skipped, "no permission to list Leases"
 		r.add(c)
 		return
 	}
 	if ev, dead := managerEvidence(f.Objects); dead {
-		c.State, c.Message, c.Fix = Broken, ev.Text, "Start fairlead manager, or see to the one that hangs; its log says whether it reaches the hub."
+		c.State, c.Message, c.Fix = Broken, ev.Text, "Check that the manager is running, and look for hub connection errors in its logs."
 		r.add(c)
 		return
 	}
 	lease := f.lease(v1alpha1.SystemNamespace, managerLease)
 	ago, _ := f.renewed(lease)
-	c.Message = fmt.Sprintf("it renewed its Lease %s ago", short(ago))
+	c.Message = fmt.Sprintf("Lease renewed %s ago", short(ago))
 	if h := lease.Spec.HolderIdentity; h != nil {
-		c.Message = fmt.Sprintf("%s leads; %s", *h, c.Message)
+		c.Message = fmt.Sprintf("%s is the leader; %s", *h, c.Message)
 	}
 	r.add(c)
 }
 
-// proxies says whether each reaches the hub, and follows it.
+// checkProxies checks that each proxy is in sync with the hub, and that each class has a live
+// proxy.
 func (r *Report) proxies(f *Facts) {
 	if f.hidden("proxies") || f.hidden("leases") {
-		r.add(Check{Area: areaProxies, Object: "proxies", State: Skipped, Message: "proxies are not visible to you", Fix: "Ask with the hub operator's kubeconfig."})
+		r.add(Check{Area: areaProxies, Object: "proxies", State: Skipped, Message: "no permission to read proxy status", Fix: "Use a hub administrator's kubeconfig."})
 		return
 	}
 	live := map[string]int{}
@@ -212,7 +215,7 @@ func (r *Report) proxies(f *Facts) {
 			continue
 		}
 		r.add(Check{Area: areaProxies, Object: "LoadBalancerClass " + class.Name, State: Broken,
-			Message: fmt.Sprintf("no proxy of its pool %s is live: nothing of the class is served", class.Spec.Proxy.Pool), Fix: "Start fairlead proxy --pool " + class.Spec.Proxy.Pool + " on a proxy host."})
+			Message: fmt.Sprintf("proxy pool %s has no live proxy, so no LoadBalancer of this class is served", class.Spec.Proxy.Pool), Fix: "Start fairlead proxy --pool " + class.Spec.Proxy.Pool + " on a proxy host."})
 	}
 }
 
@@ -222,7 +225,7 @@ func (r *Report) proxy(f *Facts, v *ack.Proxy) Check {
 	rung := processRung(f.Objects, p, v)
 	c := Check{Area: areaProxies, Object: "Proxy " + v.Name, State: rung.State, Message: rung.Message, Since: rung.Since, Fix: rung.Fix}
 	if v.Out {
-		// Somebody wanted that.
+		// The proxy was fenced or decommissioned on purpose.
 		c.State, c.Fix = Skipped, ""
 	}
 	if c.State.bad() && c.Fix == "" {
@@ -234,27 +237,27 @@ func (r *Report) proxy(f *Facts, v *ack.Proxy) Check {
 	case hub.State != OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
 	case len(p.Status.Held) > 0:
-		c.State, c.Message = Warning, fmt.Sprintf("it can't write its report to %s", diag.List(p.Status.Held, shownNames))
-		c.Fix = "Its log says why. It needs the ClusterRole fairlead-proxy: kubectl apply -k config/rbac/hub"
+		c.State, c.Message = Warning, fmt.Sprintf("cannot write ProxyReports in these namespaces: %s", diag.List(p.Status.Held, shownNames))
+		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"
 	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > aheadTolerance:
 		c.State = Warning
-		c.Message = fmt.Sprintf("the clock of its host is %s ahead of the hub's", short(lease.Spec.RenewTime.Sub(f.Now)))
-		c.Fix = "Set the clocks by NTP: what people are shown of ages is wrong else."
+		c.Message = fmt.Sprintf("the host's clock is %s ahead of the hub's", short(lease.Spec.RenewTime.Sub(f.Now)))
+		c.Fix = "Synchronize the clocks with NTP. Until then, the Lease ages shown by the CLI are wrong."
 	}
 	r.add(c)
 	return c
 }
 
-// agents says whether each Tenant's agent reaches the hub.
+// checkAgents checks that each Tenant's agent is connected to the hub.
 func (r *Report) agents(f *Facts) {
 	if f.hidden("tenants") {
-		r.add(Check{Area: areaAgents, Object: "tenants", State: Skipped, Message: "Tenants are not visible to you", Fix: "Ask with the hub operator's kubeconfig."})
+		r.add(Check{Area: areaAgents, Object: "tenants", State: Skipped, Message: "no permission to list Tenants", Fix: "Use a hub administrator's kubeconfig."})
 		return
 	}
 	tenants := slices.Clone(f.Tenants)
 	slices.SortFunc(tenants, func(a, b *v1alpha1.Tenant) int { return cmp.Compare(a.Name, b.Name) })
 	for _, t := range tenants {
-		c := Check{Area: areaAgents, Object: "Tenant " + t.Name, State: OK, Message: "its agent is at work"}
+		c := Check{Area: areaAgents, Object: "Tenant " + t.Name, State: OK, Message: "agent connected"}
 		x := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
 		renewal, seen := f.AgentLeases[t.NamespaceName()]
 		ready := condition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation)
@@ -264,24 +267,24 @@ func (r *Report) agents(f *Facts) {
 		case x != nil && x.Status != metav1.ConditionTrue:
 			c.State, c.Message, c.Since, c.Fix = Broken, x.Reason+": "+x.Message, &x.LastTransitionTime, Fix(x.Reason)
 		case f.AgentLeases != nil && !seen:
-			c.State, c.Message, c.Fix = Broken, "no agent has ever reached the hub", "Start fairlead agent --hub-kubeconfig with a token of ServiceAccount "+t.NamespaceName()+"/"+v1alpha1.AgentServiceAccount+"; its log says whether it reaches the hub."
+			c.State, c.Message, c.Fix = Broken, "the agent has never connected to the hub", "Start fairlead agent --hub-kubeconfig with a token of ServiceAccount "+t.NamespaceName()+"/"+v1alpha1.AgentServiceAccount+", and check its logs for connection errors."
 		case seen && f.Now.Sub(renewal.At) > agentSilence:
-			c.State, c.Message = Broken, fmt.Sprintf("its agent renewed its Lease %s ago", short(f.Now.Sub(renewal.At)))
-			c.Since, c.Fix = &metav1.Time{Time: renewal.At}, "See to the agent, and to the way from it to the hub; its log says which it is. What it made is served on."
+			c.State, c.Message = Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", short(f.Now.Sub(renewal.At)))
+			c.Since, c.Fix = &metav1.Time{Time: renewal.At}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
 		case renewal.Refused != "":
-			c.State, c.Message = Warning, "another cluster's agent uses its identity, last seen: "+renewal.Refused
+			c.State, c.Message = Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.Refused
 			c.Fix = Fix(v1alpha1.ReasonOtherCluster)
 		case seen:
-			c.Message += fmt.Sprintf(", its Lease was renewed %s ago", short(max(f.Now.Sub(renewal.At), 0)))
+			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", short(max(f.Now.Sub(renewal.At), 0)))
 		}
 		r.add(c)
 	}
 }
 
-// agentSilence is after how long an agent, which renews each minute, counts as silent here.
+// agentLeaseTimeout is the Lease age at which an agent counts as disconnected. Agents renew every
+// minute.
 const agentSilence = 3 * time.Minute
 
-// cluster looks at a tenant's own.
 func (r *Report) cluster(f *Facts) {
 	x := f.Cluster
 	r.server(areaTenant, "cluster", x.Server)
@@ -289,13 +292,13 @@ func (r *Report) cluster(f *Facts) {
 	switch {
 	case i < 0 || x.UID == "":
 	case f.Tenants[i].Status.ClusterUID == "":
-		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: Waiting, Message: "it isn't bound to a cluster yet", Fix: "Start its agent: the first that comes binds it."})
+		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: Waiting, Message: "not bound to a cluster yet", Fix: "Start the agent. The Tenant is bound to the first cluster that connects."})
 	case f.Tenants[i].Status.ClusterUID != x.UID:
 		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: Broken,
-			Message: fmt.Sprintf("it is bound to cluster %s, and this one is %s", f.Tenants[i].Status.ClusterUID, x.UID),
-			Fix:     fmt.Sprintf("Give the kubeconfig of its own cluster; or if this one replaces that: kubectl annotate tenant %s --overwrite %s=%s", x.Tenant, v1alpha1.AnnotationClusterUID, x.UID)})
+			Message: fmt.Sprintf("bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
+			Fix:     fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s", x.Tenant, v1alpha1.AnnotationClusterUID, x.UID)})
 	default:
-		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: OK, Message: "it is bound to this cluster"})
+		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: OK, Message: "bound to this cluster"})
 	}
 	r.installed(x.Installed)
 	r.rights(x.Rights)
@@ -304,26 +307,26 @@ func (r *Report) cluster(f *Facts) {
 	}
 }
 
-// management looks at what an agent with --management needs.
+// checkManagement checks the prerequisites of an agent that runs with --management.
 func (r *Report) management(x *ClusterFacts) {
 	m := x.Management
-	cluster := Check{Area: areaManagement, Object: "cluster", State: OK, Message: "it isn't the hub"}
+	cluster := Check{Area: areaManagement, Object: "cluster", State: OK, Message: "separate from the hub"}
 	switch {
 	case m.HubUID == "" || x.UID == "":
-		cluster.State, cluster.Message, cluster.Fix = Skipped, "whether it is the hub can't be told, for you may not read namespace kube-system of both", "Ask with an identity that may."
+		cluster.State, cluster.Message, cluster.Fix = Skipped, "cannot verify that this cluster is not the hub: no permission to get namespace kube-system", "Use kubeconfigs that can get namespace kube-system in both clusters."
 	case m.HubUID == x.UID:
-		cluster.State, cluster.Message, cluster.Fix = Broken, "it is the hub itself, whose manager follows its Machines", "Run its agent without --management."
+		cluster.State, cluster.Message, cluster.Fix = Broken, "this cluster is the hub, so the manager already reconciles its Machines", "Run the agent without --management."
 	}
 	r.add(cluster)
 	if m.Manager != "" {
-		r.add(Check{Area: areaManagement, Object: "manager", State: Broken, Message: m.Manager + ", and would follow the Machines and Clusters that the agent follows",
-			Fix: "Take the managers out of this cluster, or have it be the hub, and run its agent without --management."})
+		r.add(Check{Area: areaManagement, Object: "manager", State: Broken, Message: m.Manager + " and would conflict with the agent over Machines and Clusters",
+			Fix: "Uninstall the manager from this cluster, or use this cluster as the hub and run the agent without --management."})
 	} else if m.Hidden {
-		r.add(Check{Area: areaManagement, Object: "manager", State: Skipped, Message: "whether a manager follows the same Machines and Clusters can't be told, for its Lease is not visible to you",
-			Fix: "Ask with an identity that may read Leases in namespace " + v1alpha1.SystemNamespace + "."})
+		r.add(Check{Area: areaManagement, Object: "manager", State: Skipped, Message: "cannot check for a conflicting manager: no permission to get its Lease",
+			Fix: "Use a kubeconfig that can get Leases in namespace " + v1alpha1.SystemNamespace + "."})
 	}
 	if len(m.Unserved) > 0 {
-		r.add(Check{Area: areaManagement, Object: diag.List(m.Unserved, shownNames), State: Warning, Message: "this cluster doesn't serve these kinds of Cluster API", Fix: "Install Cluster API; the agent notices by itself."})
+		r.add(Check{Area: areaManagement, Object: diag.List(m.Unserved, shownNames), State: Warning, Message: "these Cluster API CRDs are not installed", Fix: "Install Cluster API. The agent detects it without a restart."})
 	}
 	r.installed(m.Installed)
 	r.rights(m.Rights)

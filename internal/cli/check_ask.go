@@ -32,21 +32,20 @@ import (
 // agentRole is the ClusterRole to which the manager binds each Tenant's agent in the Tenant's namespace.
 const agentRole = "fairlead-agent"
 
-// atOnce bounds the questions that are open at one API server.
 const atOnce = 16
 
-// asker puts questions to one API server.
+// inspector queries an API server for its version, installed manifests and RBAC permissions.
 type asker struct {
 	config *rest.Config
 	client client.Client
 }
 
-// Check reads what Diagnose needs of the hub.
+// Check collects the facts about the hub for Diagnose.
 func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	a := &asker{h.config, h.client}
 	f := &Facts{Version: version}
 	var err error
-	// First, so that who can't reach the hub, or stands before one without our kinds, hears of that.
+	// Check connectivity and CRDs first, because they would cause confusing errors below.
 	if f.Server, err = a.server(); err != nil {
 		return nil, err
 	}
@@ -62,7 +61,7 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 		return nil, err
 	}
 	if slices.ContainsFunc(f.Installed, func(i Installed) bool { return i.State == InstalledMissing }) {
-		// Nothing more can be read.
+		// The remaining checks need the CRDs.
 		f.Objects = &Objects{Now: h.clock.now(), Hidden: []string{"leases", "proxies", "proxyreports", "tenants"}}
 		return f, nil
 	}
@@ -105,7 +104,7 @@ func (h *Hub) sampleResourceVersions(ctx context.Context) ([]string, error) {
 	return versions, nil
 }
 
-// agentLeases are the Leases of agents by namespace; nil: the reader may not see them.
+// agentLeases returns the agents' Leases by namespace, or nil if listing them is forbidden.
 func (h *Hub) agentLeases(ctx context.Context) (map[string]Renewal, error) {
 	o := &Objects{}
 	leases, err := list(ctx, h, o, "leases", &coordinationv1.LeaseList{}, func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items },
@@ -122,7 +121,7 @@ func (h *Hub) agentLeases(ctx context.Context) (map[string]Renewal, error) {
 	return out, nil
 }
 
-// Check reads what Diagnose needs of the cluster of the Tenant of that name.
+// Check collects the facts about the named Tenant's cluster for Diagnose.
 func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error) {
 	a := &asker{t.config, t.client}
 	f := &ClusterFacts{Tenant: tenant}
@@ -148,7 +147,7 @@ func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error
 	return f, err
 }
 
-// CheckManagement looks at what an agent with --management needs in a management cluster, whose hub is hub.
+// CheckManagement collects the additional facts about a cluster whose agent runs with --management.
 func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFacts, error) {
 	a, f := &asker{t.config, t.client}, &ManagementFacts{}
 	kube := &corev1.Namespace{}
@@ -196,24 +195,25 @@ func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFact
 func (a *asker) server() (Server, error) {
 	d, err := discovery.NewDiscoveryClientForConfig(a.config)
 	if err != nil {
-		return Server{}, fmt.Errorf("making a client of %s: %w", a.config.Host, err)
+		return Server{}, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
 	}
 	v, err := d.ServerVersion()
 	if err != nil {
-		return Server{}, fmt.Errorf("asking %s for its version: %w", a.config.Host, err)
+		return Server{}, fmt.Errorf("getting the server version of %s: %w", a.config.Host, err)
 	}
 	s := Server{Version: v.GitVersion}
-	// Some providers write 35+.
+	// Some managed Kubernetes services report a minor version such as "35+".
 	if s.Major, err = strconv.Atoi(strings.TrimRight(v.Major, "+")); err != nil {
-		return s, fmt.Errorf("reading the version of %s, %q.%q: %w", a.config.Host, v.Major, v.Minor, err)
+		return s, fmt.Errorf("parsing the server version of %s (%q.%q): %w", a.config.Host, v.Major, v.Minor, err)
 	}
 	if s.Minor, err = strconv.Atoi(strings.TrimRight(v.Minor, "+")); err != nil {
-		return s, fmt.Errorf("reading the version of %s, %q.%q: %w", a.config.Host, v.Major, v.Minor, err)
+		return s, fmt.Errorf("parsing the server version of %s (%q.%q): %w", a.config.Host, v.Major, v.Minor, err)
 	}
 	return s, nil
 }
 
-// each calls do for 0 to n-1, several at a time, and returns the first error of the lowest index.
+// runParallel calls do for 0 to n-1 with bounded concurrency, and returns the error with the lowest
+// index.
 func each(n int, do func(i int) error) error {
 	errs := make([]error, n)
 	free := make(chan struct{}, atOnce)
@@ -234,11 +234,11 @@ func each(n int, do func(i int) error) error {
 	return nil
 }
 
-// installed compares objects with what is there, by having the API server say what an apply would change. It changes nothing.
+// compareManifests compares objects with the cluster, using a dry-run server-side apply.
 func (a *asker) installed(ctx context.Context, area string, objects []*unstructured.Unstructured, manager string) ([]Installed, error) {
 	c, err := dynamic.NewForConfig(a.config)
 	if err != nil {
-		return nil, fmt.Errorf("making a client of %s: %w", a.config.Host, err)
+		return nil, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
 	}
 	out := make([]Installed, len(objects))
 	err = each(len(objects), func(i int) error {
@@ -253,7 +253,7 @@ func (a *asker) installed(ctx context.Context, area string, objects []*unstructu
 		var err error
 		out[i].State, err = compare(ctx, r, o, manager)
 		if err != nil {
-			return fmt.Errorf("looking at %s %s of %s: %w", out[i].Kind, out[i].Name, a.config.Host, err)
+			return fmt.Errorf("checking %s %s on %s: %w", out[i].Kind, out[i].Name, a.config.Host, err)
 		}
 		return nil
 	})
@@ -264,7 +264,7 @@ func compare(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.U
 	there, err := r.Get(ctx, o.GetName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err) && apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse):
-		return InstalledUnserved, nil // no answer of the kind's own
+		return InstalledUnserved, nil // A plain 404 without a Status body means that the kind is not served.
 	case apierrors.IsNotFound(err):
 		return InstalledMissing, nil
 	case apierrors.IsForbidden(err):
@@ -285,7 +285,7 @@ func compare(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.U
 	return InstalledSame, nil
 }
 
-// content is what an object says, without what each write changes.
+// comparableFields returns u without its metadata and status.
 func content(u *unstructured.Unstructured) map[string]any {
 	c := maps.Clone(u.Object)
 	delete(c, "metadata")

@@ -2,42 +2,43 @@ package cli
 
 import "time"
 
-// Facts are what a Report is judged from.
+// Facts is the cluster state that Diagnose evaluates.
 type Facts struct {
 	*Objects
 	Server Server
-	// Installed says of each object that is brought along whether the hub has it.
+	// Installed holds the state of each embedded manifest in the hub.
 	Installed []Installed
 	Rights    []Rights
-	// AgentLeases of all tenants' namespaces; nil: not visible.
+	// AgentLeases is keyed by hub namespace. It is nil if listing Leases is forbidden.
 	AgentLeases map[string]Renewal
-	// Version of this program.
+	// Version is the version of the CLI.
 	Version string
-	// Cluster is a tenant's; nil: nobody looked.
+	// Cluster describes a tenant cluster. It is nil if none was checked.
 	Cluster *ClusterFacts
 }
 
-// ClusterFacts are what was found in a tenant's cluster.
+// ClusterFacts describes a tenant cluster.
 type ClusterFacts struct {
-	// Tenant whose cluster it should be.
+	// Tenant is the name of the Tenant that the cluster is expected to be bound to.
 	Tenant    string
 	UID       string
 	Server    Server
 	Installed []Installed
 	Rights    []Rights
-	// Management is what was found of a management cluster; nil: it was not asked whether it is one.
+	// Management is nil unless check ran with --management.
 	Management *ManagementFacts
 }
 
-// ManagementFacts are what an agent with --management needs beside what any has.
+// ManagementFacts describes the additional prerequisites of an agent that runs with --management.
 type ManagementFacts struct {
 	Installed []Installed
 	Rights    []Rights
-	// HubUID of the hub, to tell the two clusters apart; "": not visible.
+	// HubUID is the UID of the hub's kube-system namespace, or empty if reading it is forbidden.
 	HubUID string
-	// Unserved are the kinds of Cluster API that this cluster doesn't serve.
+	// MissingKinds lists the Cluster API kinds that are not installed.
 	Unserved []string
-	// Manager that leads in this cluster; "": none was seen. Hidden: it isn't visible whether one does.
+	// Manager describes the leading manager in this cluster, if any. Forbidden is true if the user
+	// cannot read the manager's Lease.
 	Manager string
 	Hidden  bool
 }
@@ -50,47 +51,48 @@ type Server struct {
 	ResourceVersions []string
 }
 
-// Renewal is what a Lease of an agent says.
+// AgentLease holds the renewal time and annotations of an agent's Lease.
 type Renewal struct {
 	At      time.Time
 	Version string
 	Refused string
 }
 
-// Installed is one object that is brought along.
+// Installed is the installation state of one embedded manifest.
 type Installed struct {
-	// Kind and Name of the object; Area is that of its Check.
+	// Area is the check area in which the object is reported.
 	Area, Kind, Name string
 	State            InstalledState
 }
 
-// InstalledState is how an object that is brought along stands in a cluster.
+// InstalledState is the result of comparing an embedded manifest with a cluster.
 type InstalledState string
 
 const (
-	// InstalledSame as it is brought along.
+	// InstalledSame means that the object matches the manifest.
 	InstalledSame InstalledState = "Same"
-	// InstalledThere: it is there; the reader may not compare it.
-	InstalledThere InstalledState = "There"
-	// InstalledDifferent from what is brought along.
+	// InstalledPresent means that the object exists, but the dry-run apply to compare it is
+	// forbidden.
+	InstalledThere InstalledState = "Present"
+	// InstalledDifferent means that the object differs from the manifest.
 	InstalledDifferent InstalledState = "Different"
-	// InstalledMissing: it is not there.
+	// InstalledMissing means that the object does not exist.
 	InstalledMissing InstalledState = "Missing"
-	// InstalledUnserved: the API server serves no such kind.
+	// InstalledUnserved means that the API server does not serve the object's kind.
 	InstalledUnserved InstalledState = "Unserved"
-	// InstalledHidden: the reader may not look.
-	InstalledHidden InstalledState = "Hidden"
+	// InstalledForbidden means that the user cannot read the object.
+	InstalledHidden InstalledState = "Forbidden"
 )
 
-// Rights is what an identity may do, of what it needs.
+// Permissions is the result of checking one identity's RBAC permissions.
 type Rights struct {
 	Area     string
 	Identity string
 	Needs    int
-	// Lacks names each verb and resource that is refused.
+	// Missing lists the denied permissions, such as "get namespaces".
 	Lacks []string
-	// Fix is what gives it its rights.
+	// Fix explains how to grant the permissions.
 	Fix string
-	// Hidden: the reader may not ask.
+	// Forbidden is true if the user cannot create SubjectAccessReviews.
 	Hidden bool
 }

@@ -11,14 +11,14 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// nodes says which proxies don't reach which tenants' targets, by their checks.
+// checkNodes uses the proxies' health check results to report unreachable targets.
 func (r *Report) nodes(f *Facts) {
 	if f.hidden("proxies") || f.hidden("proxyreports") || f.hidden("leases") {
-		r.add(Check{Area: areaNodes, Object: "targets", State: Skipped, Message: "what proxies find is not visible to you", Fix: "Ask with the hub operator's kubeconfig."})
+		r.add(Check{Area: areaNodes, Object: "targets", State: Skipped, Message: "no permission to read health check results", Fix: "Use a hub administrator's kubeconfig."})
 		return
 	}
-	all := map[checkedBy]map[memberID]string{} // names of targets
-	pools := map[string]int{}                  // how many, by namespace
+	all := map[checkedBy]map[memberID]string{} // target names
+	pools := map[string]int{}                  // number of proxy pools per namespace
 	for _, g := range f.TargetGroups {
 		for _, pool := range poolsOf(f.Objects, g) {
 			by := checkedBy{g.Namespace, pool}
@@ -46,14 +46,14 @@ func (r *Report) nodes(f *Facts) {
 	}
 }
 
-// checkedBy are the proxies of a pool, which check targets of a namespace.
+// checkScope identifies the targets in one namespace that one proxy pool checks.
 type checkedBy struct{ namespace, pool string }
 
 func (b checkedBy) compare(o checkedBy) int {
 	return cmp.Or(cmp.Compare(b.namespace, o.namespace), cmp.Compare(b.pool, o.pool))
 }
 
-// poolsOf are the pools whose proxies serve LoadBalancers that select g, sorted: they check its targets.
+// proxyPoolsFor returns the sorted names of the proxy pools that check the targets of g.
 func poolsOf(o *Objects, g *v1alpha1.TargetGroup) []string {
 	var out []string
 	for _, l := range usersOf(o, g) {
@@ -65,7 +65,7 @@ func poolsOf(o *Objects, g *v1alpha1.TargetGroup) []string {
 	return out
 }
 
-// reach says which live proxies of a pool find which targets of one namespace unhealthy.
+// checkReachability reports the targets that fail health checks on a pool's live proxies.
 func (r *Report) reach(f *Facts, object string, by checkedBy, targets map[memberID]string) {
 	proxies := slices.DeleteFunc(views(f.Objects, by.pool), func(v *ack.Proxy) bool { return !v.Live || v.Out || !v.Reported })
 	if len(proxies) == 0 {
@@ -82,26 +82,26 @@ func (r *Report) reach(f *Facts, object string, by checkedBy, targets map[member
 	}
 	bad := slices.DeleteFunc(slices.Clone(proxies), func(v *ack.Proxy) bool { return len(sick[v.Name]) == 0 })
 	if len(bad) == 0 {
-		r.add(Check{Area: areaNodes, Object: object, State: OK, Message: fmt.Sprintf("%s, and no fault found with %s", count(len(proxies), "live proxy"), count(len(targets), "target"))})
+		r.add(Check{Area: areaNodes, Object: object, State: OK, Message: fmt.Sprintf("no failed health checks (%s, %s)", count(len(proxies), "live proxy"), count(len(targets), "target"))})
 		return
 	}
 	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(sick[v.Name], sick[bad[0].Name]) }) {
 		names := sick[bad[0].Name]
-		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("every live proxy finds these of %s unhealthy: %s", count(len(targets), "target"), diag.List(names, shownNames))}
+		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("out of %s, these are unhealthy on all live proxies: %s", count(len(targets), "target"), diag.List(names, shownNames))}
 		c.Fix = "fairlead explain node " + names[0] + " --hub-namespace " + by.namespace
 		if len(names) == len(targets) {
 			c.State = Broken
-			c.Fix = "If no proxy reaches any: is there a route from the proxies' hosts to the nodes, and does a firewall let node ports and health checks pass? " + c.Fix
+			c.Fix = "Check the routes from the proxy hosts to the Nodes, and that firewalls allow node ports and health checks. For details, run: " + c.Fix
 		}
 		r.add(c)
 		return
 	}
 	for _, v := range bad {
-		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("proxy %s finds these of %s unhealthy, and others don't: %s", v.Name, count(len(targets), "target"), diag.List(sick[v.Name], shownNames))}
+		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("proxies disagree on target health; proxy %s checks %s and reports these as unhealthy: %s", v.Name, count(len(targets), "target"), diag.List(sick[v.Name], shownNames))}
 		if len(sick[v.Name]) == len(targets) {
 			c.State = Broken
 		}
-		c.Fix = "Look at the way from the host of " + v.Name + " to them (routes, firewall): fairlead explain node " + sick[v.Name][0] + " --hub-namespace " + by.namespace
+		c.Fix = "Check the routes and firewalls between proxy " + v.Name + " and these targets. For details, run: fairlead explain node " + sick[v.Name][0] + " --hub-namespace " + by.namespace
 		r.add(c)
 	}
 }

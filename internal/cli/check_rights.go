@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// need is what an identity must be allowed.
+// requirement lists the RBAC permissions that one identity needs.
 type need struct {
 	rights Rights
 	user   string
@@ -20,7 +20,8 @@ type need struct {
 	asks   []authorizationv1.ResourceAttributes
 }
 
-// needsOf reads what is bound in objects to whom: those are the rights that each process needs.
+// requirementsFromBindings derives each identity's required permissions from the role bindings in
+// objects.
 func needsOf(area string, objects []*unstructured.Unstructured) []need {
 	byIdentity := map[string]*need{}
 	var order []string
@@ -60,22 +61,23 @@ func needsOf(area string, objects []*unstructured.Unstructured) []need {
 	return out
 }
 
-// agentNeeds are those of a Tenant's agent in the hub, to whose role the manager binds it.
+// agentRequirement returns the permissions that a Tenant's agent needs in the hub.
 func agentNeeds(objects []*unstructured.Unstructured, t *v1alpha1.Tenant) need {
 	namespace := t.NamespaceName()
 	n := need{rights: Rights{Area: areaRoles, Identity: "ServiceAccount " + namespace + "/" + v1alpha1.AgentServiceAccount,
-		Fix: "The manager binds it with the Tenant: kubectl describe tenant " + t.Name + " says what keeps it from that."}}
+		Fix: "The manager creates the agent's RoleBinding. Run kubectl describe tenant " + t.Name + " to see why that failed."}}
 	n.user, n.groups = serviceAccount(namespace, v1alpha1.AgentServiceAccount)
 	n.asks = asksOf(objects, "ClusterRole", agentRole, namespace)
 	return n
 }
 
-// serviceAccount is the user and the groups of one.
+// serviceAccount returns the user name and groups that a ServiceAccount authenticates as.
 func serviceAccount(namespace, name string) (string, []string) {
 	return "system:serviceaccount:" + namespace + ":" + name, []string{"system:serviceaccounts", "system:serviceaccounts:" + namespace, "system:authenticated"}
 }
 
-// asksOf flattens the rules of a role among objects, as bound in a namespace; empty: everywhere.
+// expandRole expands the rules of the named role into single permissions. namespace is the
+// binding's namespace, or empty for a ClusterRoleBinding.
 func asksOf(objects []*unstructured.Unstructured, kind, name, namespace string) []authorizationv1.ResourceAttributes {
 	var out []authorizationv1.ResourceAttributes
 	for _, o := range objects {
@@ -115,7 +117,7 @@ func texts(v any) []string {
 	return out
 }
 
-// rights asks the API server what identities may do.
+// reviewAccess checks each required permission with a SubjectAccessReview.
 func (a *asker) rights(ctx context.Context, needs []need) ([]Rights, error) {
 	type question struct{ need, ask int }
 	var questions []question
@@ -134,7 +136,7 @@ func (a *asker) rights(ctx context.Context, needs []need) ([]Rights, error) {
 		case apierrors.IsForbidden(err):
 			hidden[i] = true
 		case err != nil:
-			return fmt.Errorf("asking %s what %s may do: %w", a.config.Host, n.rights.Identity, err)
+			return fmt.Errorf("creating a SubjectAccessReview on %s for %s: %w", a.config.Host, n.rights.Identity, err)
 		case !r.Status.Allowed:
 			refused[i] = askText(&ask)
 		}

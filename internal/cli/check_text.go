@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// WriteText prints a report for people, an area after the other, with what to do below what is amiss.
+// WriteText prints the checks grouped by area, with a suggested fix below each problem.
 func (r *Report) WriteText(w io.Writer) error {
 	p := &printer{w: w}
 	area, width, bad, warnings, skipped := "", 0, 0, 0, 0
@@ -31,15 +31,15 @@ func (r *Report) WriteText(w io.Writer) error {
 		}
 	}
 	if skipped > 0 {
-		p.line("%s could not be looked at.", count(skipped, "thing"))
+		p.line("%s skipped.", count(skipped, "check"))
 	}
 	switch {
 	case bad > 0:
-		p.line("Trouble: %d of %s failed.", bad, count(len(r.Checks), "check"))
+		p.line("%d of %s failed.", bad, count(len(r.Checks), "check"))
 	case warnings > 0:
-		p.line("No trouble; %s.", count(warnings, "warning"))
+		p.line("Checks passed with %s.", count(warnings, "warning"))
 	default:
-		p.line("No trouble.")
+		p.line("Checks passed.")
 	}
 	return p.err
 }

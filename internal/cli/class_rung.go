@@ -7,19 +7,19 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// classRung says what implements l.
+// classStage reports the LoadBalancerClass and backend of l.
 func classRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "class", State: OK}
 	name, class := o.classOf(l)
 	switch summary := o.describeBackend(l).Class; {
-	case translate.BackendOf(l, nil).Type != translate.BackendUnknown: // It needs no class.
+	case translate.BackendOf(l, nil).Type != translate.BackendUnknown: // This backend needs no class.
 		r.State, r.Message = Skipped, "none: "+summary
 	case class == nil && o.hidden("loadbalancerclasses"):
-		r.State, r.Message = Skipped, name+" (LoadBalancerClasses are not visible to you)"
+		r.State, r.Message = Skipped, name+" (no permission to list LoadBalancerClasses)"
 	case name == "":
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoClass, "no class is named and none is marked as default"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoClass, "no class is specified and there is no default LoadBalancerClass"
 	case class == nil:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonClassNotFound, fmt.Sprintf("class %q doesn't exist", name)
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonClassNotFound, fmt.Sprintf("LoadBalancerClass %q not found", name)
 	case summary == "":
 		r.Message = name
 	default:

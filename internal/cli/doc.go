@@ -1,12 +1,15 @@
-// Package cli turns the hub's objects into what a person wants to know:
+// Package cli implements the explain, status, drain, check and cleanup commands.
 //
-//	fetch (the hub, a tenant) ─▶ Objects ─┬─ Explain… ─▶ Explanation: one Rung a line, from what was asked about to what it needs
-//	                                      ├─ Summarize ─▶ Overview: problems first, then the fleet
-//	                                      ├─ PlanDrain ─▶ Drain: what would move; Judge: how far it is
-//	check_ask (rights, roles) ─▶ Facts ───┴─ Diagnose ─▶ Report: one Check a line
+// Hub and Tenant read cluster state into Objects or Facts. Pure functions turn those into a result:
 //
-// What stands to the right of Objects and Facts is pure, and judges with the same code as the manager
-// and the proxies (internal/translate, internal/ack): what it shows is what those
-// decide by. One thing is weaker here: a proxy's silence is judged by the clocks of
-// its host and the hub's, since nobody waits 30 s for an answer. drain_write.go and manager_leave.go are all that writes.
+//	Objects ─▶ Explain* ──▶ Explanation
+//	Objects ─▶ Summarize ─▶ Overview
+//	Objects ─▶ PlanDrain ─▶ Drain
+//	Facts ───▶ Diagnose ──▶ Report
+//
+// These functions share packages translate and ack with the manager and proxies, so they reach the
+// same conclusions. Lease expiry is the exception: a command cannot watch a Lease for 30 seconds,
+// so it compares the renewal time with the hub's clock.
+//
+// Only drain and cleanup modify objects.
 package cli

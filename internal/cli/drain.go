@@ -11,7 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// States of a target in TargetGroup.status, which leaves out active ones.
+// Target states in a TargetGroup's status. Active targets are omitted from the status.
 const (
 	stateActive    = "active"
 	stateWaiting   = "waiting"
@@ -20,12 +20,12 @@ const (
 	stateDrained   = "drained"
 )
 
-// Targets names what is to be drained, within one namespace of the hub.
+// Targets selects the targets to drain in one hub namespace.
 type Targets struct {
 	Namespace string
-	// Node is a Node of the Tenant's cluster; empty: Group and Target count.
+	// Node is the name of a Node in the tenant cluster. If set, Group and Target are ignored.
 	Node string
-	// Group is a TargetGroup, and Target one of its targets; empty: all of them.
+	// Group names a TargetGroup and Target one of its targets. An empty Target selects all targets.
 	Group, Target string
 }
 
@@ -39,22 +39,23 @@ func (t Targets) String() string {
 	return fmt.Sprintf("all targets of TargetGroup %s/%s", t.Namespace, t.Group)
 }
 
-// ErrTarget says that there is no such target, or not one that can be drained that way.
-var ErrTarget = errors.New("can't drain")
+// ErrCannotDrain indicates that a target does not exist or must be drained with another command.
+var ErrTarget = errors.New("cannot drain")
 
-// place is a target and where it stands.
+// targetRef refers to group.Spec.Targets[index].
 type place struct {
 	group *v1alpha1.TargetGroup
 	index int
 }
 
-// mark is a target that is to drain, by what no other has.
+// trackedTarget identifies a draining target by UID, so that a replacement with the same name is
+// not mistaken for it.
 type mark struct {
 	id   memberID
 	name string
 }
 
-// find is where the target stands now; false: the hub has it no more.
+// find looks up the target in o and reports whether it still exists.
 func (m mark) find(o *Objects) (place, bool) {
 	for _, g := range o.TargetGroups {
 		for i := range g.Spec.Targets {
@@ -66,18 +67,18 @@ func (m mark) find(o *Objects) (place, bool) {
 	return place{}, false
 }
 
-// find returns the targets, or an error that names the object and says what to do.
+// find returns the selected targets, or an error that wraps ErrCannotDrain.
 func (t Targets) find(o *Objects) ([]place, error) {
 	if t.Node != "" {
 		g, i := findTarget(o, t.Namespace, t.Node)
 		if g == nil || !mirrorsNodes(g) {
-			return nil, fmt.Errorf("%w Node %s: no TargetGroup of namespace %s mirrors it: look with fairlead explain node %s", ErrTarget, t.Node, t.Namespace, t.Node)
+			return nil, fmt.Errorf("%w Node %s: not found in the agent's TargetGroups in hub namespace %s; run fairlead explain node %s", ErrTarget, t.Node, t.Namespace, t.Node)
 		}
 		return []place{{g, i}}, nil
 	}
 	at := slices.IndexFunc(o.TargetGroups, func(g *v1alpha1.TargetGroup) bool { return g.Namespace == t.Namespace && g.Name == t.Group })
 	if at < 0 {
-		return nil, fmt.Errorf("%w %s: namespace %s has no TargetGroup %s: look for its name with kubectl get targetgroups -n %s", ErrTarget, t, t.Namespace, t.Group, t.Namespace)
+		return nil, fmt.Errorf("%w %s: namespace %s has no TargetGroup %s; list them with kubectl get targetgroups -n %s", ErrTarget, t, t.Namespace, t.Group, t.Namespace)
 	}
 	g := o.TargetGroups[at]
 	if t.Target == "" {
@@ -88,7 +89,7 @@ func (t Targets) find(o *Objects) ([]place, error) {
 		return out, nil
 	}
 	if mirrorsNodes(g) {
-		return nil, fmt.Errorf("%w %s: an agent writes that group from its cluster's Nodes, and would write it again: use fairlead drain node %s", ErrTarget, t, t.Target)
+		return nil, fmt.Errorf("%w %s: the agent manages this TargetGroup and would revert the change; use fairlead drain node %s", ErrTarget, t, t.Target)
 	}
 	i := slices.IndexFunc(g.Spec.Targets, func(x v1alpha1.Target) bool { return x.Name == t.Target })
 	if i < 0 {
@@ -96,7 +97,7 @@ func (t Targets) find(o *Objects) ([]place, error) {
 		if of := generatedFrom(g); of != "" {
 			fix = generatedFix(of, t.Namespace, t.Target)
 		}
-		return nil, fmt.Errorf("%w %s: the group has no such target in spec.targets: it has %s%s", ErrTarget, t, diag.List(targetNames(g), shownNames), fix)
+		return nil, fmt.Errorf("%w %s: not found in spec.targets (available: %s)%s", ErrTarget, t, diag.List(targetNames(g), shownNames), fix)
 	}
 	return []place{{g, i}}, nil
 }
@@ -112,7 +113,7 @@ func targetNames(g *v1alpha1.TargetGroup) []string {
 	return out
 }
 
-// look notes how the targets are now.
+// recordTargets sets d.Groups and d.Targets from the current state of the targets.
 func (d *Drain) look(places []place) {
 	d.Groups, d.Targets = []string{}, []DrainTarget{}
 	for _, p := range places {
@@ -128,8 +129,8 @@ func (d *Drain) look(places []place) {
 	}
 }
 
-// Judge says how far the drain that was planned has come, from the hub as it is now. A target that the hub has no more, or that
-// stands in another group now, is not drained by that: its connections may run on.
+// UpdateProgress updates the state of a planned drain from o. A target that was deleted or moved to
+// another group does not count as drained, because it may still have open connections.
 func (d *Drain) Judge(o *Objects) {
 	var places []place
 	var told, lost []string
@@ -149,37 +150,38 @@ func (d *Drain) Judge(o *Objects) {
 		}
 	}
 	if len(lost) > 0 {
-		told = append(told, diag.List(lost, shownNames)+": gone from the hub, and nobody says whether connections there are still open")
+		told = append(told, diag.List(lost, shownNames)+": removed from the hub, so open connections are no longer reported")
 	}
 	switch {
 	case d.State == DrainDraining:
 		d.Message = diag.List(told, shownNames)
 	case len(lost) > 0:
 		d.State, d.Message = DrainUnknown, diag.List(told, shownNames)
-		d.Fix = "Look for open connections on the host itself, or let the time for them pass, before you switch it off."
+		d.Fix = "Before you shut down the host, check it for open connections or wait for the drain timeout."
 	default:
-		d.Message = "every proxy has let go"
+		d.Message = "no proxy has open connections"
 	}
 }
 
-// unfinished says what is waited for at a target, and what to do; empty: nothing.
+// drainBlocker returns the reason why a target is not drained yet and a suggested fix. Both are
+// empty if the target is drained.
 func unfinished(o *Objects, p place) (text, fix string) {
 	g := p.group
 	name := g.Spec.Targets[p.index].Name
 	m := memberStatus(g, p.index)
 	switch {
 	case !g.Drains(p.index) && generatedFrom(g) != "":
-		return name + ": the manager has yet to have it drain", seeTo(g)
+		return name + ": waiting for the manager to start the drain", seeTo(g)
 	case !g.Drains(p.index):
-		return name + ": the agent has yet to write to the hub that it drains", "See to the tenant's agent: fairlead explain node " + name
+		return name + ": waiting for the agent to sync the drain to the hub", "Check the tenant's agent: fairlead explain node " + name
 	case !judged(g) || m == nil || m.State != stateDraining && m.State != stateDrained:
-		return name + ": the manager has yet to say how far it is", "See to the manager: fairlead status"
+		return name + ": waiting for the manager to report drain progress", "Check the manager: fairlead status"
 	case m.State == stateDraining:
 		text = fmt.Sprintf("%s: %s", name, count(int(m.OpenConnections), "open connection"))
 		if m.Message != "" {
 			text += "; " + strings.TrimSuffix(m.Message, ".")
 		}
-		return text, "Wait, or end the connections at the clients; each proxy cuts them once their time is over. A proxy that is silent for good is fenced: fairlead explain proxy NAME"
+		return text, "Wait for the drain timeout, or close the client connections. If a proxy is permanently down, fence it; see fairlead explain proxy NAME"
 	}
 	if text := o.leftover(p); text != "" {
 		return text, seeTo(g)
@@ -187,19 +189,19 @@ func unfinished(o *Objects, p place) (text, fix string) {
 	return "", ""
 }
 
-// judged: the manager has spoken of the group as it is now. What it said before may be of an earlier drain.
+// hasCurrentStatus reports whether the status of g is for its current generation. An older status
+// may describe a previous drain.
 func judged(g *v1alpha1.TargetGroup) bool {
 	return condition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation) != nil
 }
 
-// openFor is a drain timeout for people.
 func openFor(s string) string {
 	d, err := time.ParseDuration(s)
 	switch {
 	case s == "":
-		return "not visible"
+		return "unknown"
 	case err == nil && d == 0:
-		return "no bound"
+		return "unlimited"
 	case err == nil:
 		return short(d)
 	}

@@ -20,16 +20,17 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// generatedFrom is the kind of the objects that the manager makes a group from: it would write its targets again; "": it makes it from none.
+// generatedFrom returns the kind (Machine or Node) from which the manager generates g, or "" if g
+// is not generated. The manager reverts edits to generated groups.
 func generatedFrom(g *v1alpha1.TargetGroup) rules.Kind {
 	return rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom])
 }
 
-// Machines reads what is to be known of Machines or Nodes where some of the targets are such. A Node is of no namespace: then it reads
-// what is there of all.
+// ReadMachines adds to o the Machines or Nodes from which the targets are generated, if any. For
+// Nodes it reloads o from all namespaces, because LoadBalancers in any namespace can use a Node.
 func (h *Hub) Machines(ctx context.Context, o *Objects, t Targets) error {
 	places, err := t.find(o)
-	if err != nil || len(places) == 0 || generatedFrom(places[0].group) == "" { // all are of one group
+	if err != nil || len(places) == 0 || generatedFrom(places[0].group) == "" { // All targets are in the same group.
 		return err
 	}
 	of := generatedFrom(places[0].group)
@@ -39,14 +40,14 @@ func (h *Hub) Machines(ctx context.Context, o *Objects, t Targets) error {
 			return err
 		}
 		if *o = *all; o.hidden("targetgroups") {
-			return fmt.Errorf("you may not list TargetGroups of all namespaces, and a Node drains from all: %w", errHidden)
+			return fmt.Errorf("draining a Node requires permission to list TargetGroups in all namespaces: %w", errHidden)
 		}
 		if places, err = t.find(o); err != nil {
 			return err
 		}
 	}
 	if o.Machines, err = h.lookAtMachines(ctx, of, t.Namespace); err != nil {
-		return fmt.Errorf("%w %s: the manager makes that group from %ss and would write it again: %w", ErrTarget, t, of, err)
+		return fmt.Errorf("%w %s: reading the %ss from which the TargetGroup is generated: %w", ErrTarget, t, of, err)
 	}
 	o.still = map[types.UID]string{}
 	ofCluster := map[types.NamespacedName]string{}
@@ -54,7 +55,7 @@ func (h *Hub) Machines(ctx context.Context, o *Objects, t Targets) error {
 		m := o.machine(p)
 		if m == nil {
 			x := &p.group.Spec.Targets[p.index]
-			return fmt.Errorf("%w %s: the manager makes that group from %ss and would write it again, and there is no %s %s of UID %s: ask again in a moment, or bring it back", ErrTarget, t, of, of, nameIn(of, t.Namespace, x.Name), x.UID)
+			return fmt.Errorf("%w %s: the TargetGroup is generated from %ss, but there is no %s %s with UID %s; try again shortly", ErrTarget, t, of, of, nameIn(of, t.Namespace, x.Name), x.UID)
 		}
 		if of == rules.Nodes {
 			continue
@@ -66,7 +67,7 @@ func (h *Hub) Machines(ctx context.Context, o *Objects, t Targets) error {
 	return nil
 }
 
-// nameIn is the name of a kind's object, with its namespace where it has one.
+// qualifiedName returns namespace/name for a Machine and name for a Node.
 func nameIn(of rules.Kind, namespace, name string) string {
 	if of == rules.Nodes {
 		return name
@@ -74,7 +75,7 @@ func nameIn(of rules.Kind, namespace, name string) string {
 	return namespace + "/" + name
 }
 
-// kindOf is a kind as this API server serves it.
+// resolveKind returns the served GroupVersionKind of Machines or Nodes.
 func (h *Hub) kindOf(of rules.Kind) (schema.GroupVersionKind, error) {
 	if of == rules.Nodes {
 		return corev1.SchemeGroupVersion.WithKind("Node"), nil
@@ -82,14 +83,14 @@ func (h *Hub) kindOf(of rules.Kind) (schema.GroupVersionKind, error) {
 	kind, err := contract.Served(h.client.RESTMapper(), "Machine")
 	switch {
 	case err != nil:
-		return kind, fmt.Errorf("looking for Machines: %w", err)
+		return kind, fmt.Errorf("discovering the Machine API: %w", err)
 	case kind.Empty():
-		return kind, errors.New("this API server serves no Machines: ask the management cluster of Cluster API, in which they are")
+		return kind, errors.New("the Machine CRD is not installed; run this command against the Cluster API management cluster")
 	}
 	return kind, nil
 }
 
-// lookAtMachines reads the Machines of a namespace, or all Nodes.
+// listMachines lists the Machines in a namespace, or all Nodes.
 func (h *Hub) lookAtMachines(ctx context.Context, of rules.Kind, namespace string) ([]*unstructured.Unstructured, error) {
 	kind, err := h.kindOf(of)
 	if err != nil {
@@ -106,14 +107,14 @@ func (h *Hub) lookAtMachines(ctx context.Context, of rules.Kind, namespace strin
 	switch {
 	case err != nil || !o.hidden(resource):
 	case of == rules.Nodes:
-		err = errors.New("you may not list Nodes: use the kubeconfig of this cluster's operator")
+		err = errors.New("no permission to list Nodes; use a cluster administrator's kubeconfig")
 	default:
-		err = fmt.Errorf("you may not list Machines of namespace %s: use the kubeconfig of Cluster API's operator", namespace)
+		err = fmt.Errorf("no permission to list Machines in namespace %s; use a cluster administrator's kubeconfig", namespace)
 	}
 	return out, err
 }
 
-// machine is the Machine or Node that a target stands for; nil: there is none.
+// machine returns the Machine or Node from which a target is generated, or nil.
 func (o *Objects) machine(p place) *unstructured.Unstructured {
 	t := &p.group.Spec.Targets[p.index]
 	i := slices.IndexFunc(o.Machines, func(m *unstructured.Unstructured) bool {
@@ -125,7 +126,8 @@ func (o *Objects) machine(p place) *unstructured.Unstructured {
 	return o.Machines[i]
 }
 
-// everywhere adds to targets that are Machines or Nodes the places where these stand for other LoadBalancers: one drains from all.
+// withRelatedTargets adds the targets in other groups that are generated from the same Machines or
+// Nodes. Draining a Machine or Node affects all of its LoadBalancers.
 func (o *Objects) everywhere(places []place) []place {
 	out := slices.Clone(places)
 	for _, p := range places {
@@ -145,7 +147,7 @@ func (o *Objects) everywhere(places []place) []place {
 	return out
 }
 
-// standing names the Machines that nobody may write now, with why.
+// describePaused returns a message for each target whose Machine is paused or being moved.
 func (o *Objects) standing(places []place) []string {
 	var out []string
 	for _, p := range places {
@@ -158,7 +160,8 @@ func (o *Objects) standing(places []place) []string {
 	return out
 }
 
-// leftover says what the manager has yet to say of a Machine that proxies have let go of; empty: nothing.
+// machineDrainBlocker returns a progress message until the manager marks the target's Machine or
+// Node as disabled or removed, and "" afterward.
 func (o *Objects) leftover(p place) string {
 	m := o.machine(p)
 	of := generatedFrom(p.group)
@@ -169,12 +172,12 @@ func (o *Objects) leftover(p place) string {
 	case rules.Disabled, rules.Removed:
 		return ""
 	default:
-		return fmt.Sprintf("%s: the manager has yet to say that it is out of LoadBalancer %s", m.GetName(), l)
+		return fmt.Sprintf("%s: waiting for the manager to confirm removal from LoadBalancer %s", m.GetName(), l)
 	}
 }
 
-// disableMachines annotates the Machines or Nodes that targets of a group stand for, one after the other. still says what keeps some
-// from taking connections again after an undo.
+// disableMachines sets the disabled annotation on the targets' Machines or Nodes, or removes it if
+// undo is true. blocker explains why any of them still receive no connections after an undo.
 func (h *Hub) disableMachines(ctx context.Context, places []place, undo bool) (still string, err error) {
 	var told []string
 	for _, p := range places {
@@ -193,8 +196,8 @@ func (h *Hub) disableMachines(ctx context.Context, places []place, undo bool) (s
 	return strings.Join(told, "; "), nil
 }
 
-// disableMachine annotates one. Where an earlier drain was undone a moment ago it waits until the manager has seen that: what it
-// says of that one is not of this one.
+// disableMachine annotates one Machine or Node. It first waits for the manager to clear the status
+// of a previous drain, which would otherwise be mistaken for the result of this one.
 func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, p place, undo bool) (still string, err error) {
 	t, of := &p.group.Spec.Targets[p.index], generatedFrom(p.group)
 	key := types.NamespacedName{Namespace: p.group.Namespace, Name: t.Name}
@@ -209,13 +212,13 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 			return false, err
 		}
 		if string(m.GetUID()) != t.UID {
-			return false, fmt.Errorf("another %s has its name now, of UID %s: ask again in a moment", of, m.GetUID())
+			return false, fmt.Errorf("the %s was recreated with UID %s; try again shortly", of, m.GetUID())
 		}
 		if _, disabled := m.GetAnnotations()[clusterv1.DisabledAnnotation]; disabled != undo {
 			return true, nil
 		}
 		if !undo && m.GetDeletionTimestamp() == nil && earlier(m, p.group) {
-			last = errors.New("the manager has yet to see that an earlier drain was undone: see to it with fairlead status")
+			last = errors.New("the manager has not yet observed that an earlier drain was undone; check it with fairlead status")
 			return false, nil
 		}
 		last = annotate(ctx, h.client, m, undo, m.GetResourceVersion())
@@ -227,9 +230,9 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 	name := nameIn(of, key.Namespace, key.Name)
 	switch {
 	case apierrors.IsForbidden(err) && of == rules.Nodes:
-		return "", fmt.Errorf("annotating Node %s: %w: use the kubeconfig of this cluster's operator", name, err)
+		return "", fmt.Errorf("annotating Node %s: %w; use a cluster administrator's kubeconfig", name, err)
 	case apierrors.IsForbidden(err):
-		return "", fmt.Errorf("annotating Machine %s: %w: use the kubeconfig of Cluster API's operator", name, err)
+		return "", fmt.Errorf("annotating Machine %s: %w; use a cluster administrator's kubeconfig", name, err)
 	case err != nil:
 		if !errors.Is(last, err) {
 			err = errors.Join(err, last)
@@ -243,12 +246,13 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 		return "", nil
 	}
 	if still, err = h.still(ctx, m, map[types.NamespacedName]string{}); still != "" {
-		still = fmt.Sprintf("Machine %s does so once this ends: %s", t.Name, still)
+		still = fmt.Sprintf("Machine %s stays drained for now: %s", t.Name, still)
 	}
 	return still, err
 }
 
-// earlier: the manager says that a Machine or Node without the annotation is disabled.
+// isReportedDisabled reports whether the status annotation of m is disabling or disabled for the
+// LoadBalancer of g.
 func earlier(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
 	of := generatedFrom(g)
 	switch of.StateIn(m.GetAnnotations(), of.Key(g.Namespace, g.Labels[v1alpha1.LabelFor])) {
@@ -258,15 +262,15 @@ func earlier(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// seeTo says where it is told what a group of Machines or Nodes waits for.
+// explainHint suggests the explain command for the LoadBalancer of a generated group.
 func seeTo(g *v1alpha1.TargetGroup) string {
-	return fmt.Sprintf("See what it waits for: fairlead explain loadbalancer %s -n %s", g.Labels[v1alpha1.LabelFor], g.Namespace)
+	return fmt.Sprintf("For details, run: fairlead explain loadbalancer %s -n %s", g.Labels[v1alpha1.LabelFor], g.Namespace)
 }
 
-// generatedFix is what to do about a Machine or Node that a group doesn't name.
+// annotateHint explains how to disable a Machine or Node that is not a target yet.
 func generatedFix(of rules.Kind, namespace, name string) string {
 	if of == rules.Nodes {
-		return fmt.Sprintf(". One that was never served is told by kubectl annotate node %s %s=%s", name, clusterv1.DisabledAnnotation, disabledValue)
+		return fmt.Sprintf(". To disable a Node that is not a target yet, run: kubectl annotate node %s %s=%s", name, clusterv1.DisabledAnnotation, disabledValue)
 	}
-	return fmt.Sprintf(". One that was never served is told by kubectl annotate machine %s -n %s %s=%s", name, namespace, clusterv1.DisabledAnnotation, disabledValue)
+	return fmt.Sprintf(". To disable a Machine that is not a target yet, run: kubectl annotate machine %s -n %s %s=%s", name, namespace, clusterv1.DisabledAnnotation, disabledValue)
 }

@@ -19,14 +19,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// machineNamed is a Machine with a state of the LoadBalancer api's.
+// machineNamed returns a Machine that has the given state for the LoadBalancer "api".
 func machineNamed(name string, state lifecycle.State, annotations map[string]string) *unstructured.Unstructured {
 	m := ofClusterAPI("Machine", name, lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: state, Hook: true}, "", false))
 	m.SetUID(types.UID("uid-" + name))
 	return m
 }
 
-// groupOfMachines is a TargetGroup that the manager made for a LoadBalancer.
+// groupOfMachines returns a TargetGroup that is generated from the named Machines.
 func groupOfMachines(loadBalancer string, names ...string) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{
 		Namespace: "clusters", Name: machines.GroupName(loadBalancer, 0), UID: types.UID("uid-of-" + loadBalancer), Generation: 1,
@@ -38,7 +38,7 @@ func groupOfMachines(loadBalancer string, names ...string) *v1alpha1.TargetGroup
 	return g
 }
 
-// drainHub serves Machines and Clusters, if kinds say so, and has those objects.
+// drainHub returns a fake hub that serves the given Cluster API kinds and contains objects.
 func drainHub(t *testing.T, kinds []string, objects ...client.Object) *Hub {
 	t.Helper()
 	h := leaveHub(t)
@@ -59,7 +59,6 @@ func drainHub(t *testing.T, kinds []string, objects ...client.Object) *Hub {
 	return h
 }
 
-// plan reads what a drain needs, and plans it.
 func plan(t *testing.T, h *Hub, targets Targets) (Drain, error) {
 	t.Helper()
 	o, err := h.Look(t.Context(), targets.Namespace)
@@ -83,7 +82,7 @@ func annotationsOf(t *testing.T, h *Hub, name string) map[string]string {
 
 var served = []string{"Machine", "Cluster"}
 
-// The targets of a group that the manager makes are Machines: they are annotated, and the group stays as it is.
+// Draining a generated target annotates its Machine and leaves the TargetGroup unchanged.
 func TestDrainOfMachinesIsAnnotatedOnThem(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
 	h := drainHub(t, served, group, groupOfMachines("apps", "m1"), ofClusterAPI("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil), machineNamed("m2", lifecycle.Active, nil))
@@ -105,7 +104,7 @@ func TestDrainOfMachinesIsAnnotatedOnThem(t *testing.T) {
 			t.Fatal(err)
 		}
 		if strings.TrimSpace(got) != want || after.Spec.Targets[0].State != v1alpha1.TargetServing || len(after.Annotations) > 0 {
-			t.Errorf("annotated are %q, want %q; the group has %v, %+v", got, want, after.Annotations, after.Spec.Targets)
+			t.Errorf("annotated Machines = %q, want %q; group annotations %v, targets %+v", got, want, after.Annotations, after.Spec.Targets)
 		}
 	}
 	drained("")
@@ -121,7 +120,7 @@ func TestDrainOfMachinesIsAnnotatedOnThem(t *testing.T) {
 	}
 }
 
-// Where the manager would undo it or never see it, a drain is turned down before anything is written, and says what to do.
+// A drain that the manager would revert or ignore fails during planning, with a suggested fix.
 func TestDrainOfMachinesThatCantBe(t *testing.T) {
 	group := groupOfMachines("api", "m1")
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}
@@ -134,10 +133,10 @@ func TestDrainOfMachinesThatCantBe(t *testing.T) {
 		targets Targets
 		says    string
 	}{
-		"no Machines are served":  {nil, nil, one, "ask the management cluster of Cluster API"},
-		"the Machine isn't there": {served, []client.Object{prod}, one, "no Machine clusters/m1 of UID uid-m1"},
-		"another one is there":    {served, []client.Object{prod, another}, one, "no Machine clusters/m1 of UID uid-m1"},
-		"it was never served":     {served, []client.Object{prod, m1}, Targets{Namespace: "clusters", Group: group.Name, Target: "m2"}, "kubectl annotate machine m2 -n clusters"},
+		"Machine CRD not installed": {nil, nil, one, "run this command against the Cluster API management cluster"},
+		"Machine not found":         {served, []client.Object{prod}, one, "no Machine clusters/m1 with UID uid-m1"},
+		"Machine recreated":         {served, []client.Object{prod, another}, one, "no Machine clusters/m1 with UID uid-m1"},
+		"Machine is not a target":   {served, []client.Object{prod, m1}, Targets{Namespace: "clusters", Group: group.Name, Target: "m2"}, "kubectl annotate machine m2 -n clusters"},
 	} {
 		h := drainHub(t, c.kinds, append(c.objects, group)...)
 		if _, err := plan(t, h, c.targets); !errors.Is(err, ErrTarget) || !strings.Contains(err.Error(), c.says) {
@@ -146,19 +145,18 @@ func TestDrainOfMachinesThatCantBe(t *testing.T) {
 	}
 	paused := map[string]string{clusterv1.PausedAnnotation: ""}
 	for name, objects := range map[string][]client.Object{
-		"it is paused":         {prod, machineNamed("m1", lifecycle.Active, paused)},
-		"its Cluster is":       {ofClusterAPI("Cluster", "prod", paused), m1},
-		"it moves to another":  {prod, machineNamed("m1", lifecycle.Active, map[string]string{clusterv1.MoveAnnotation: ""})},
-		"its Cluster moves to": {ofClusterAPI("Cluster", "prod", map[string]string{clusterv1.MoveAnnotation: ""}), m1},
+		"Machine paused":      {prod, machineNamed("m1", lifecycle.Active, paused)},
+		"Cluster paused":      {ofClusterAPI("Cluster", "prod", paused), m1},
+		"Machine being moved": {prod, machineNamed("m1", lifecycle.Active, map[string]string{clusterv1.MoveAnnotation: ""})},
+		"Cluster being moved": {ofClusterAPI("Cluster", "prod", map[string]string{clusterv1.MoveAnnotation: ""}), m1},
 	} {
 		d, err := plan(t, drainHub(t, served, append(objects, group)...), one)
-		if err != nil || !d.Refuse() || !strings.Contains(d.Message, "Machine m1: it") || !strings.Contains(d.Fix, "End that first") {
+		if err != nil || !d.Refuse() || !strings.Contains(d.Message, "Machine m1: it") || !strings.Contains(d.Fix, "Unpause the Machines") {
 			t.Errorf("%s: %+v, %v", name, d, err)
 		}
 	}
 }
 
-// An undo says what has a Machine take no connection all the same.
 func TestUndoOfAMachineThatStaysOut(t *testing.T) {
 	disabled := func(more ...string) map[string]string {
 		out := map[string]string{clusterv1.DisabledAnnotation: ""}
@@ -172,8 +170,8 @@ func TestUndoOfAMachineThatStaysOut(t *testing.T) {
 	leaving.SetDeletionTimestamp(&now)
 	leaving.SetFinalizers([]string{"a"})
 	for want, m := range map[string]*unstructured.Unstructured{
-		"Machine m1 is being deleted":                     leaving,
-		"Machine m1 does so once this ends: it is paused": machineNamed("m1", lifecycle.Disabled, disabled(clusterv1.PausedAnnotation)),
+		"Machine m1 is being deleted":                    leaving,
+		"Machine m1 stays drained for now: it is paused": machineNamed("m1", lifecycle.Disabled, disabled(clusterv1.PausedAnnotation)),
 	} {
 		group := groupOfMachines("api", "m1")
 		h := drainHub(t, served, group, ofClusterAPI("Cluster", "prod", nil), m)
@@ -184,8 +182,8 @@ func TestUndoOfAMachineThatStaysOut(t *testing.T) {
 	}
 }
 
-// How far a drain of a Machine is: by the manager's word on its target, and then on itself. What is said of an earlier drain that was
-// undone is waited for.
+// A drain finishes only when both the TargetGroup's status and the Machine's annotation confirm it.
+// A new drain waits until the status of the previous one is cleared.
 func TestDrainOfAMachineGoesOn(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
 	m1 := machineNamed("m1", lifecycle.Active, nil)
@@ -199,15 +197,15 @@ func TestDrainOfAMachineGoesOn(t *testing.T) {
 		state DrainState
 		says  string
 	}{
-		{func() {}, DrainDraining, "m1: the manager has yet to have it drain"},
-		{func() { group.Generation, group.Spec.Targets[0].State = 2, v1alpha1.TargetDraining }, DrainDraining, "m1: the manager has yet to say how far it is"},
+		{func() {}, DrainDraining, "m1: waiting for the manager to start the drain"},
+		{func() { group.Generation, group.Spec.Targets[0].State = 2, v1alpha1.TargetDraining }, DrainDraining, "m1: waiting for the manager to report drain progress"},
 		{func() {
 			group.Status.Targets = []v1alpha1.MemberStatus{{Name: "m1", UID: "uid-m1", State: stateDraining, OpenConnections: 2}}
 			meta.SetStatusCondition(&group.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionHealthy, Status: metav1.ConditionTrue, ObservedGeneration: 2})
 		}, DrainDraining, "m1: 2 open connections"},
-		{func() { group.Status.Targets[0].State, group.Status.Targets[0].OpenConnections = stateDrained, 0 }, DrainDraining, "m1: the manager has yet to say that it is out of LoadBalancer api"},
-		{func() { o.Machines[0] = machineNamed("m1", lifecycle.Disabled, nil) }, DrainDrained, "every proxy has let go"},
-		{func() { o.Machines, group.Spec.Targets = o.Machines[1:], group.Spec.Targets[1:] }, DrainUnknown, "gone from the hub"},
+		{func() { group.Status.Targets[0].State, group.Status.Targets[0].OpenConnections = stateDrained, 0 }, DrainDraining, "m1: waiting for the manager to confirm removal from LoadBalancer api"},
+		{func() { o.Machines[0] = machineNamed("m1", lifecycle.Disabled, nil) }, DrainDrained, "no proxy has open connections"},
+		{func() { o.Machines, group.Spec.Targets = o.Machines[1:], group.Spec.Targets[1:] }, DrainUnknown, "removed from the hub"},
 	} {
 		step.do()
 		if d.Judge(o); d.State != step.state || !strings.Contains(d.Message, step.says) || d.State == DrainDraining && d.Fix == "" {

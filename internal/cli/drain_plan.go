@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// PlanDrain says what would move if the targets were drained.
+// PlanDrain computes how draining the targets would affect each LoadBalancer.
 func PlanDrain(o *Objects, t Targets) (Drain, error) {
 	places, err := t.find(o)
 	if err != nil {
@@ -47,7 +47,7 @@ func PlanDrain(o *Objects, t Targets) (Drain, error) {
 	return d, nil
 }
 
-// drainLine counts the members of l that get new connections, and those that are left.
+// drainLine counts the targets of l that receive new connections before and after the drain.
 func drainLine(o *Objects, l *clusterv1.LoadBalancer, leaving map[memberID]bool) DrainLine {
 	line := DrainLine{Namespace: l.Namespace, Name: l.Name}
 	if origin, ok := service.Origin(l); ok {
@@ -77,13 +77,13 @@ func drainLine(o *Objects, l *clusterv1.LoadBalancer, leaving map[memberID]bool)
 	if s := snapshotOf(o, l); s != nil {
 		for _, p := range s.Pools {
 			line.OpenFor = p.DrainTimeout.String()
-			break // one LoadBalancer, one drain timeout
+			break // All target pools of a LoadBalancer have the same drain timeout.
 		}
 	}
 	return line
 }
 
-// mayTakeNew: target i gets new connections, if it passes its check.
+// isEligible reports whether target i of g receives new connections when it is healthy.
 func mayTakeNew(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 	if m := memberStatus(g, i); g.Drains(i) || m != nil && m.State == stateWaiting {
 		return false
@@ -95,9 +95,9 @@ func mayTakeNew(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 	return !out || o.hidden("tenants")
 }
 
-// passing returns what tells whether target i of a group that l selects passes the check by which proxies send it connections of
-// l: by what they report, for where l has a check of its own, a TargetGroup's status says nothing of that one; or by what whoever
-// else sends says. doubt is why it can't be told; empty: it can.
+// healthPredicate returns a function that reports whether target i of g is healthy for l. It
+// prefers ProxyReports to TargetGroup status, which does not cover a LoadBalancer's own health
+// check. If health cannot be determined, unknownReason says why.
 func passing(o *Objects, l *clusterv1.LoadBalancer) (passes func(g *v1alpha1.TargetGroup, i int) bool, doubt string) {
 	switch o.backendOf(l).Health {
 	case translate.HealthFromReadiness:
@@ -107,7 +107,7 @@ func passing(o *Objects, l *clusterv1.LoadBalancer) (passes func(g *v1alpha1.Tar
 			return slices.Contains(l.Status.ActiveTargets, g.Spec.Targets[i].Name)
 		}, ""
 	case translate.HealthFromResource:
-		return func(*v1alpha1.TargetGroup, int) bool { return true }, "its provider alone knows which targets pass its check: see status.targets of " + o.describeBackend(l).Owner
+		return func(*v1alpha1.TargetGroup, int) bool { return true }, "only the provider reports target health; see status.targets of " + o.describeBackend(l).Owner
 	}
 	own := l.Spec.HealthCheck != nil && l.Spec.HealthCheck.Type != clusterv1.HealthCheckNone
 	if own {
@@ -135,14 +135,15 @@ func passing(o *Objects, l *clusterv1.LoadBalancer) (passes func(g *v1alpha1.Tar
 	return func(g *v1alpha1.TargetGroup, i int) bool { return good[idOf(g, i)] }, doubt
 }
 
-// unheard is why nobody can tell what l's own check finds; empty: a proxy tells all.
+// healthUnknownReason returns why the health check results for l are unavailable, or "" if a live
+// proxy has a complete report.
 func unheard(o *Objects, l *clusterv1.LoadBalancer) string {
 	_, class := o.classOf(l)
 	switch {
 	case !o.mayJudge():
-		return "what the proxies' checks find is not visible to you"
+		return "no permission to read health check results"
 	case class == nil || class.Spec.Proxy == nil:
-		return "" // nothing is checked
+		return "" // Only proxies run health checks.
 	}
 	for _, v := range views(o, class.Spec.Proxy.Pool) {
 		report := v.Reports[l.Namespace]
@@ -150,11 +151,11 @@ func unheard(o *Objects, l *clusterv1.LoadBalancer) string {
 			return ""
 		}
 	}
-	return "no live proxy of pool " + class.Spec.Proxy.Pool + " reports all that its checks find"
+	return "no live proxy in pool " + class.Spec.Proxy.Pool + " has reported complete health check results"
 }
 
-// Refuse turns the plan down if it would leave a LoadBalancer that is served without any member, if nobody can tell, or if nothing
-// would be drained for now.
+// RejectIfUnsafe rejects the plan if it might leave a LoadBalancer without healthy targets, or if a
+// Machine is paused. It reports whether it rejected the plan.
 func (d *Drain) Refuse() bool {
 	var dark, unknown []string
 	doubt := ""
@@ -173,17 +174,17 @@ func (d *Drain) Refuse() bool {
 	}
 	var why []string
 	if len(unknown) > 0 {
-		why = append(why, fmt.Sprintf("it can't be told whether another member passes the check of %s: %s", diag.List(unknown, shownNames), doubt))
-		d.Fix = "Ask with the hub operator's kubeconfig, while a proxy is live; or say --force, and clients may be refused meanwhile."
+		why = append(why, fmt.Sprintf("cannot verify that %s has another healthy target: %s", diag.List(unknown, shownNames), doubt))
+		d.Fix = "Retry with a hub administrator's kubeconfig while a proxy is live, or use --force and risk failed connections."
 	}
 	if len(dark) > 0 {
-		why = slices.Insert(why, 0, "no member would be left that gets new connections of "+diag.List(dark, shownNames))
-		d.Fix = "Add targets or mend those that are unhealthy first; or say --force, and clients are refused meanwhile."
+		why = slices.Insert(why, 0, "no healthy target would remain for "+diag.List(dark, shownNames))
+		d.Fix = "Add targets or fix the unhealthy ones first. To drain anyway and let new connections fail, use --force."
 	}
 	if len(d.standing) > 0 {
-		why = append(why, "the manager leaves alone what stands still, and has nothing drain: "+diag.List(d.standing, shownNames))
+		why = append(why, "the manager does not drain Machines that are paused or being moved: "+diag.List(d.standing, shownNames))
 		if len(dark) == 0 {
-			d.Fix = "End that first; or say --force, and they are drained once it ends."
+			d.Fix = "Unpause the Machines or finish the move first, or use --force to drain them when they resume."
 		}
 	}
 	if len(why) == 0 {

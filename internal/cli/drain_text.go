@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// WriteText prints a plan, or an end, for people.
+// WriteText prints the plan or result of a drain.
 func (d *Drain) WriteText(w io.Writer) error {
 	p := &printer{w: w}
 	p.line("%s", d.Subject)
@@ -21,10 +21,10 @@ func (d *Drain) WriteText(w io.Writer) error {
 	p.line("")
 	switch d.State {
 	case DrainPlanned:
-		p.line("MEMBERS get new connections now, AFTER are left. MOVES is the share of new connections that go to those; open ones may run on for OPEN-FOR.")
-		p.line("Nothing was changed: this is what a drain would do.")
+		p.line("TARGETS and AFTER count the active targets before and after the drain. SHIFTED is the share of new connections that move to other targets.")
+		p.line("Dry run: nothing was changed.")
 	case DrainRefused:
-		p.line("✗ Refused: %s.", d.Message)
+		p.line("✗ Rejected: %s.", d.Message)
 		p.line("  → %s", d.Fix)
 	case DrainDraining:
 		p.line("… Not drained yet: %s.", d.Message)
@@ -32,7 +32,7 @@ func (d *Drain) WriteText(w io.Writer) error {
 			p.line("  → %s", d.Fix)
 		}
 	case DrainUnknown:
-		p.line("✗ It can't be told whether it is drained: %s.", d.Message)
+		p.line("✗ Drain status unknown: %s.", d.Message)
 		p.line("  → %s", d.Fix)
 	case DrainDrained:
 		p.line("✓ Drained: %s.", d.Message)

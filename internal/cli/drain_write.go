@@ -19,16 +19,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// drainManager is the field manager under which targets are told to drain.
 const drainManager = "fairlead-drain"
 
-// disabledValue says to people who reads it where the annotation is from; its presence counts.
+// disabledValue is informational. Only the presence of the disabled annotation matters.
 const disabledValue = "drained"
 
-var errHidden = errors.New("use the hub operator's kubeconfig, or the tenant's")
+var errHidden = errors.New("use the hub kubeconfig of an administrator or of the tenant")
 
-// DrainNode tells a tenant's Node to drain, or with undo to take connections again. still says what it drains by
-// after an undo; empty: nothing.
+// DrainNode starts draining a Node in the tenant cluster, or stops if undo is true. If the Node
+// keeps draining after an undo, blocker says why.
 func (t *Tenant) DrainNode(ctx context.Context, name string, undo bool) (still string, err error) {
 	n := &corev1.Node{}
 	if err := t.client.Get(ctx, types.NamespacedName{Name: name}, n); err != nil {
@@ -38,12 +37,13 @@ func (t *Tenant) DrainNode(ctx context.Context, name string, undo bool) (still s
 		return "", fmt.Errorf("annotating Node %s of the tenant cluster: %w", name, err)
 	}
 	if target, _ := node.Target(n); undo && target.State == v1alpha1.TargetDraining {
-		return "the cluster autoscaler's taint drains it still", nil
+		return "the Node keeps draining because it has the cluster autoscaler's taint", nil
 	}
 	return "", nil
 }
 
-// annotate sets or takes away the annotation that disables o; with its resourceVersion if that should be as it was read.
+// patchDisabled sets the disabled annotation on o, or removes it if undo is true. A non-empty
+// version is used as a resourceVersion precondition.
 func annotate(ctx context.Context, c client.Client, o client.Object, undo bool, version string) error {
 	var value any = disabledValue
 	if undo {
@@ -60,9 +60,9 @@ func annotate(ctx context.Context, c client.Client, o client.Object, undo bool, 
 	return c.Patch(ctx, o, client.RawPatch(types.MergePatchType, body), client.FieldOwner(drainManager))
 }
 
-// DrainTargets tells targets of a TargetGroup to drain, or with undo to take connections again: Machines and Nodes by their annotation, others
-// in spec. A write of spec raises the group's generation, so that what the manager says of an earlier drain is not taken for this
-// one's. still says what keeps some from taking connections after an undo; empty: nothing.
+// DrainTargets starts draining targets, or stops if undo is true. It annotates Machines and Nodes,
+// and updates other targets in the TargetGroup's spec. The new generation distinguishes this
+// drain's status from a previous one's. If a target stays drained after an undo, blocker says why.
 func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (still string, err error) {
 	key := types.NamespacedName{Namespace: t.Namespace, Name: t.Group}
 	mirror := false
@@ -84,7 +84,7 @@ func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (still str
 	})
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("writing spec.targets of TargetGroup %s: %w", key, err)
+		return "", fmt.Errorf("updating spec.targets of TargetGroup %s: %w", key, err)
 	case mirror:
 		return "", h.disable(ctx, key, undo)
 	case ofTheirs != nil:
@@ -93,8 +93,8 @@ func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (still str
 	return "", nil
 }
 
-// tell writes to the targets of one group what they are to do; false: they do it already. All of them take connections again
-// without the annotation, too.
+// setState sets the targets to Draining, or to Serving if undo is true, and reports whether
+// anything changed. An undo for a whole group also removes the group's disabled annotation.
 func (t Targets) tell(places []place, undo bool) (changed bool) {
 	for _, p := range places {
 		if _, disabled := p.group.Annotations[clusterv1.DisabledAnnotation]; undo && disabled && t.Target == "" {
@@ -113,11 +113,10 @@ func (t Targets) tell(places []place, undo bool) (changed bool) {
 	return changed
 }
 
-// lookAgain is the pause until a group is looked at again.
 const lookAgain = 200 * time.Millisecond
 
-// disable annotates a group whose spec its agent writes, which raises no generation: it waits until the manager speaks of no
-// earlier drain.
+// disableGroup annotates a TargetGroup whose spec the agent owns. Annotations do not change the
+// generation, so it first waits for the manager to clear the status of any previous drain.
 func (h *Hub) disable(ctx context.Context, key types.NamespacedName, undo bool) error {
 	var last error
 	err := wait.PollUntilContextCancel(ctx, lookAgain, true, func(ctx context.Context) (bool, error) {
@@ -126,7 +125,7 @@ func (h *Hub) disable(ctx context.Context, key types.NamespacedName, undo bool) 
 			return false, err
 		}
 		if !undo && toldOfEarlier(g) {
-			last = errors.New("the manager has yet to see that an earlier drain was undone: see to it with fairlead status")
+			last = errors.New("the manager has not yet observed that an earlier drain was undone; check it with fairlead status")
 			return false, nil
 		}
 		last = annotate(ctx, h.client, g, undo, g.ResourceVersion)
@@ -144,7 +143,7 @@ func (h *Hub) disable(ctx context.Context, key types.NamespacedName, undo bool) 
 	return nil
 }
 
-// toldOfEarlier: the manager says that a target drains, which isn't told to.
+// hasStaleDrainStatus reports whether the status of g still shows a drain that has been undone.
 func toldOfEarlier(g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
 		if m := memberStatus(g, i); !g.Drains(i) && m != nil && (m.State == stateDraining || m.State == stateDrained) {
@@ -154,25 +153,26 @@ func toldOfEarlier(g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// Look reads what Judge needs.
+// ReadTargetGroups reads the TargetGroups in a namespace for Drain.UpdateProgress.
 func (h *Hub) Look(ctx context.Context, namespace string) (*Objects, error) {
 	o := &Objects{}
 	var err error
 	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, client.InNamespace(namespace))
 	if err == nil && o.hidden("targetgroups") {
-		err = fmt.Errorf("you may not list TargetGroups of namespace %s: %w", namespace, errHidden)
+		err = fmt.Errorf("no permission to list TargetGroups in namespace %s: %w", namespace, errHidden)
 	}
 	o.Now = h.clock.now()
 	return o, err
 }
 
-// Follow looks again every so often until the targets are drained, that can't be told any more or ctx ends, and calls told whenever the message is a new one.
+// Wait polls until the state is DrainDrained or DrainUnknown, or ctx is done. It calls onProgress
+// whenever d.Message changes.
 func (d *Drain) Follow(ctx context.Context, hub *Hub, t Targets, every time.Duration, told func(*Drain)) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	last, namespace := "", t.Namespace
 	if d.madeFrom == rules.Nodes {
-		namespace = "" // it drains from LoadBalancers of all
+		namespace = "" // LoadBalancers in any namespace can use a Node.
 	}
 	for {
 		o, err := hub.Look(ctx, namespace)
@@ -181,14 +181,14 @@ func (d *Drain) Follow(ctx context.Context, hub *Hub, t Targets, every time.Dura
 		}
 		switch {
 		case ctx.Err() != nil:
-			return nil // what was found last is what there is to say
+			return nil // The caller reports the last observed state.
 		case err == nil:
 			d.Judge(o)
 		case errors.Is(err, errHidden):
 			return err
 		default:
-			// The hub may be back at the next look; the drain goes on meanwhile.
-			d.Message = "the hub can't be asked: " + err.Error()
+			// The drain continues without the CLI, so keep polling.
+			d.Message = "failed to query the hub: " + err.Error()
 		}
 		if d.State == DrainDrained || d.State == DrainUnknown {
 			return nil

@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// hubOf is a hub that has g. looked is called at each look at it, with the one that is there.
+// hubWithGroup returns a fake hub that contains g. If onGet is set, it is called after each Get of
+// the group.
 func hubOf(t *testing.T, g *v1alpha1.TargetGroup, looked func(client.WithWatch, *v1alpha1.TargetGroup)) *Hub {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -47,8 +48,8 @@ func databases() *v1alpha1.TargetGroup {
 	}
 }
 
-// All targets of a person's group are told in spec, whose generation tells this drain from an earlier one; and an undo takes
-// away the annotation of whoever drained the group by that.
+// Draining a user-managed group updates its spec, so that the generation changes. An undo also
+// removes a manually added disabled annotation.
 func TestDrainOfAGroupIsWrittenToItsSpec(t *testing.T) {
 	all := Targets{Namespace: "prod", Group: "databases"}
 	h := hubOf(t, databases(), nil)
@@ -57,7 +58,7 @@ func TestDrainOfAGroupIsWrittenToItsSpec(t *testing.T) {
 	}
 	for _, x := range groupIn(t, h).Spec.Targets {
 		if x.State != v1alpha1.TargetDraining {
-			t.Errorf("%s is %q", x.Name, x.State)
+			t.Errorf("state of %s = %q, want Draining", x.Name, x.State)
 		}
 	}
 	g := groupIn(t, h)
@@ -71,12 +72,13 @@ func TestDrainOfAGroupIsWrittenToItsSpec(t *testing.T) {
 	g = groupIn(t, h)
 	for i := range g.Spec.Targets {
 		if g.Drains(i) {
-			t.Errorf("undone, %s drains: %q, %v", g.Spec.Targets[i].Name, g.Spec.Targets[i].State, g.Annotations)
+			t.Errorf("%s is still draining after undo: state %q, annotations %v", g.Spec.Targets[i].Name, g.Spec.Targets[i].State, g.Annotations)
 		}
 	}
 }
 
-// The spec of an agent's group is its agent's. That it drains is annotated once the manager speaks of no earlier drain.
+// The agent owns the spec of its groups, so the drain uses an annotation. It must first wait for
+// the status of a previous drain to clear.
 func TestDrainOfAnAgentsGroupWaitsForTheEndOfAnEarlierOne(t *testing.T) {
 	g := databases()
 	g.Labels = map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}
@@ -87,7 +89,7 @@ func TestDrainOfAnAgentsGroupWaitsForTheEndOfAnEarlierOne(t *testing.T) {
 			return
 		}
 		if g.Drains(0) {
-			t.Error("annotated while the manager speaks of an earlier drain")
+			t.Error("the group was annotated while its status still showed a previous drain")
 		}
 		if looks++; looks < 3 {
 			return
@@ -101,9 +103,9 @@ func TestDrainOfAnAgentsGroupWaitsForTheEndOfAnEarlierOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	if g := groupIn(t, h); !g.Drains(0) || g.Spec.Targets[0].State != "" || looks < 3 {
-		t.Errorf("after %d looks: %v, %q", looks, g.Annotations, g.Spec.Targets[0].State)
+		t.Errorf("after %d reads: annotations %v, state %q; want at least 3 reads, the disabled annotation and no state", looks, g.Annotations, g.Spec.Targets[0].State)
 	}
 	if _, err := h.DrainTargets(t.Context(), Targets{Namespace: "prod", Group: "databases"}, true); err != nil || groupIn(t, h).Drains(0) {
-		t.Errorf("undone, it drains: %v", err)
+		t.Errorf("undo did not stop the drain: %v", err)
 	}
 }

@@ -19,24 +19,25 @@ import (
 )
 
 const (
-	// maxEvents that an explanation shows.
+	// maxEvents is the maximum number of events in an explanation.
 	maxEvents = 5
-	// mostEvents of one object that are read.
+	// eventListLimit is the maximum number of events read per object.
 	mostEvents = 500
 )
 
-// about selects the events of one object.
 func about(kind string, key types.NamespacedName) []client.ListOption {
 	return []client.ListOption{client.InNamespace(key.Namespace), client.Limit(mostEvents), client.MatchingFieldsSelector{Selector: fields.AndSelectors(
 		fields.OneTermEqualSelector("regarding.kind", kind), fields.OneTermEqualSelector("regarding.name", key.Name))}}
 }
 
-// ReadEvents adds the events of a LoadBalancer of the hub to o. Who may not read them is told so, and none.
+// ReadEvents adds a LoadBalancer's events to o. A Forbidden error is recorded in o instead of being
+// returned.
 func (h *Hub) ReadEvents(ctx context.Context, key types.NamespacedName, o *Objects) error {
 	return readEvents(ctx, h.client, kindLoadBalancer, key, o)
 }
 
-// LoadBalancerOf is the name of the LoadBalancer that an agent makes from a Service, in its Tenant's namespace.
+// LoadBalancerOf returns the key of the LoadBalancer that the agent creates for a Service.
+// namespace is the Tenant's namespace in the hub.
 func LoadBalancerOf(namespace string, key types.NamespacedName) types.NamespacedName {
 	return types.NamespacedName{Namespace: namespace, Name: service.Name(key)}
 }
@@ -56,7 +57,7 @@ func readEvents(ctx context.Context, c client.Client, kind string, key types.Nam
 	return nil
 }
 
-// eventsOf are the last events of one object, as it is now: those of an earlier one of its name are not among them.
+// eventsOf returns the events of object, excluding those of deleted objects with the same name.
 func eventsOf(o *Objects, kind string, object metav1.Object) []EventLine {
 	var out []EventLine
 	for _, e := range o.Events {
@@ -77,18 +78,17 @@ func eventsOf(o *Objects, kind string, object metav1.Object) []EventLine {
 	return out
 }
 
-// happened adds the last events of all, the oldest first.
+// addEvents merges events into e and keeps the latest maxEvents, oldest first.
 func (e *Explanation) happened(events []EventLine) {
 	events = append(e.Events, events...)
 	slices.SortStableFunc(events, func(a, b EventLine) int { return a.Last.Compare(b.Last.Time) })
 	e.Events = events[max(0, len(events)-maxEvents):]
 }
 
-// writeEvents prints them.
 func (e *Explanation) writeEvents(p *printer) {
 	for _, of := range e.EventsHidden {
 		namespace, _, _ := strings.Cut(of[strings.LastIndex(of, " ")+1:], "/")
-		p.line("The events of %s may not be read: who asks needs the right to list events.events.k8s.io in namespace %s.", of, namespace)
+		p.line("Cannot show events for %s: no permission to list events.events.k8s.io in namespace %s.", of, namespace)
 	}
 	if len(e.Events) == 0 {
 		return

@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// Who may not read the events of a LoadBalancer is told so, unless the hub writes none about it.
+// The output notes that events are forbidden, except for a Service's LoadBalancer, which has no
+// events in the hub.
 func TestEventsThatMayNotBeReadAreSaid(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := eventsv1.AddToScheme(scheme); err != nil {
@@ -37,7 +38,7 @@ func TestEventsThatMayNotBeReadAreSaid(t *testing.T) {
 		of   types.NamespacedName
 		want string
 	}{
-		{types.NamespacedName{Namespace: "prod-eu", Name: "web"}, "The events of LoadBalancer prod-eu/web may not be read: who asks needs the right to list events.events.k8s.io in namespace prod-eu.\n"},
+		{types.NamespacedName{Namespace: "prod-eu", Name: "web"}, "Cannot show events for LoadBalancer prod-eu/web: no permission to list events.events.k8s.io in namespace prod-eu.\n"},
 		{made, ""},
 	} {
 		o.EventsHidden = nil
@@ -49,7 +50,7 @@ func TestEventsThatMayNotBeReadAreSaid(t *testing.T) {
 		p := &printer{w: &out}
 		e.writeEvents(p)
 		if out.String() != c2.want {
-			t.Errorf("%s: %q", c2.of, out.String())
+			t.Errorf("%s: got %q, want %q", c2.of, out.String(), c2.want)
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ExplainService says why a tenant's Service is served, or isn't. namespace is
-// its Tenant's in the hub.
+// ExplainService diagnoses a Service in a tenant cluster. namespace is the Tenant's namespace in
+// the hub.
 func ExplainService(o *Objects, namespace string, key types.NamespacedName) Explanation {
 	e := Explanation{Kind: kindService, Subject: "Service " + key.String(), Now: o.Now}
 	if t := o.tenantOf(namespace); t != nil {
@@ -48,8 +48,8 @@ func ExplainService(o *Objects, namespace string, key types.NamespacedName) Expl
 	return e
 }
 
-// ExplainLoadBalancer says the same of a LoadBalancer, whoever made it. hub is where one of a management cluster is served; nil: that
-// wasn't looked at.
+// ExplainLoadBalancer diagnoses a LoadBalancer. For a LoadBalancer in a management cluster, hub
+// optionally holds the objects of the remote hub that serves it.
 func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *Elsewhere) Explanation {
 	e := Explanation{Kind: kindLoadBalancer, Subject: "LoadBalancer " + key.String(), Now: o.Now}
 	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool { return l.Namespace == key.Namespace && l.Name == key.Name })
@@ -58,11 +58,11 @@ func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *Elsewhere) E
 		e.Rungs = append(e.Rungs, tenantRung(o, key.Namespace))
 	}
 	if i < 0 {
-		e.Rungs = append(e.Rungs, Rung{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "Look for its name with: kubectl get lb -A"})
+		e.Rungs = append(e.Rungs, Rung{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
 	} else {
 		l := o.LoadBalancers[i]
-		if origin, ok := service.Origin(l); ok { // its agent writes events, to the Service
-			e.Subject += ", made from Service " + origin.String()
+		if origin, ok := service.Origin(l); ok { // The agent records events on the Service instead.
+			e.Subject += ", created for Service " + origin.String()
 		} else if slices.Contains(o.EventsHidden, kindLoadBalancer) {
 			e.EventsHidden = append(e.EventsHidden, kindLoadBalancer+" "+key.String())
 		}
@@ -103,30 +103,29 @@ func findService(o *Objects, key types.NamespacedName) *corev1.Service {
 	return nil
 }
 
-// serviceRung looks at the Service itself.
 func serviceRung(o *Objects, key types.NamespacedName) Rung {
 	r := Rung{Name: "service", State: Broken}
 	s := findService(o, key)
 	switch {
 	case o.Services == nil:
-		r.State, r.Message = Skipped, "not looked at; give --tenant-kubeconfig to see it too"
+		r.State, r.Message = Skipped, "skipped; requires --tenant-kubeconfig"
 	case s == nil:
-		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create it, or look for its name with: kubectl get services -A"
+		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create the Service, or check its name with: kubectl get services -A"
 	case s.DeletionTimestamp != nil:
-		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "it is being deleted", s.DeletionTimestamp
+		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "deletion is in progress", s.DeletionTimestamp
 	default:
 		filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 		class, ours := filter.Class(s)
 		switch {
 		case !ours && s.Spec.Type == corev1.ServiceTypeNodePort:
-			r.Message, r.Fix = "it is of type NodePort and doesn't ask to be exposed", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
+			r.Message, r.Fix = "the Service has type NodePort and is not annotated to be exposed", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
 			return r
 		case !ours && s.Spec.Type != corev1.ServiceTypeLoadBalancer:
-			r.Message, r.Fix = fmt.Sprintf("it is of type %s", s.Spec.Type), "Set spec.type to LoadBalancer."
+			r.Message, r.Fix = fmt.Sprintf("the Service has type %s", s.Spec.Type), "Set spec.type to LoadBalancer."
 			return r
 		case !ours:
 			r.State = Warning
-			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q, which a Fairlead agent takes only if its --class-prefix says so", *s.Spec.LoadBalancerClass)
+			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q; the agent ignores the Service unless its --class-prefix matches", *s.Spec.LoadBalancerClass)
 			return r
 		}
 		r.State, r.Message = OK, fmt.Sprintf("type %s, %s", s.Spec.Type, count(len(s.Spec.Ports), "port"))
@@ -137,19 +136,19 @@ func serviceRung(o *Objects, key types.NamespacedName) Rung {
 	return r
 }
 
-// tenantRung looks at the Tenant and its agent.
+// tenantStage checks that the Tenant is ready and its agent is connected.
 func tenantRung(o *Objects, namespace string) Rung {
 	r := Rung{Name: "tenant", State: OK}
 	t := o.tenantOf(namespace)
 	switch {
 	case t == nil && o.hidden("tenants"):
-		r.State, r.Message = Skipped, "Tenants are not visible to you"
+		r.State, r.Message = Skipped, "no permission to list Tenants"
 		return r
 	case t == nil:
-		r.Message = fmt.Sprintf("none: namespace %s belongs to the hub's operator", namespace)
+		r.Message = fmt.Sprintf("none: namespace %s does not belong to a Tenant", namespace)
 		return r
 	case t.Spec.Suspend:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonSuspended, fmt.Sprintf("Tenant %s is suspended: nothing of it is served", t.Name)
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonSuspended, fmt.Sprintf("Tenant %s is suspended, so its load balancers are not served", t.Name)
 		return r
 	}
 	r.Message = t.Name
@@ -160,12 +159,12 @@ func tenantRung(o *Objects, namespace string) Rung {
 	c := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
 	switch {
 	case c == nil:
-		r.State, r.Message = Warning, t.Name+": the manager has not said yet whether its agent is at work"
+		r.State, r.Message = Warning, t.Name+": the manager has not reported the agent's status yet"
 	case c.Status != metav1.ConditionTrue:
-		// What the agent made is served without it.
+		// This is only a warning, because existing load balancers keep working without the agent.
 		r.fromCondition(c, Warning)
 	default:
-		r.Message += ", its agent is at work"
+		r.Message += ", agent connected"
 		if ago, ok := o.renewed(o.lease(namespace, v1alpha1.AgentLease)); ok {
 			r.Message += fmt.Sprintf(" (Lease renewed %s ago)", short(ago))
 		}
@@ -173,11 +172,11 @@ func tenantRung(o *Objects, namespace string) Rung {
 	return r
 }
 
-// noLoadBalancerRung says why the hub may have nothing made from a Service.
+// noLoadBalancerStage explains why the hub has no LoadBalancer for a Service.
 func noLoadBalancerRung(o *Objects, namespace string, key types.NamespacedName) Rung {
-	r := Rung{Name: "accepted", State: Broken, Message: fmt.Sprintf("namespace %s of the hub has no LoadBalancer made from Service %s", namespace, key)}
+	r := Rung{Name: "accepted", State: Broken, Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Service %s", namespace, key)}
 	s, t := findService(o, key), o.tenantOf(namespace)
-	r.Fix = "Check that the Service is there and of type LoadBalancer, and that the tenant's agent runs: its log and the Service's events say what it can't do."
+	r.Fix = "Check that the Service exists with type LoadBalancer and that the agent is running. Look for errors in the Service's events and the agent's logs."
 	if t != nil {
 		if c := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
 			r.Reason, r.Fix = c.Reason, Fix(c.Reason)
@@ -186,13 +185,13 @@ func noLoadBalancerRung(o *Objects, namespace string, key types.NamespacedName) 
 	if s != nil {
 		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil {
 			r.Reason = c.Reason
-			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: "the agent says: " + c.Message, Since: &c.LastTransitionTime})
+			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
 		}
 	}
 	return r
 }
 
-// loadBalancerRungs are those that lie in the hub.
+// loadBalancerStages returns the stages that depend only on hub objects.
 func loadBalancerRungs(o *Objects, l *clusterv1.LoadBalancer) []Rung {
 	accepted := acceptedRung(o, l)
 	rungs := []Rung{accepted}
@@ -211,11 +210,12 @@ func loadBalancerRungs(o *Objects, l *clusterv1.LoadBalancer) []Rung {
 	return append(rungs, withTrafficFailure(membersRung(o, l), l)...)
 }
 
-// acceptedRung says whether the spec makes sense; the manager's word if it has spoken of this generation.
+// acceptedStage reports the Accepted condition. If the condition is missing or stale, it validates
+// the spec itself.
 func acceptedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "accepted", State: OK}
 	if l.DeletionTimestamp != nil {
-		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonDeleting, "it is being deleted and no longer served", l.DeletionTimestamp
+		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonDeleting, "the LoadBalancer is being deleted and is no longer served", l.DeletionTimestamp
 		return r
 	}
 	if c := condition(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil {
@@ -232,14 +232,14 @@ func acceptedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 			return r
 		}
 	}
-	r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the manager has not judged generation %d yet", l.Generation)
+	r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)
 	if ev, dead := managerEvidence(o); dead {
-		r.State, r.Evidence, r.Fix = Broken, []Evidence{ev}, "Start fairlead manager, or see to the one that hangs."
+		r.State, r.Evidence, r.Fix = Broken, []Evidence{ev}, "Check that the manager is running, and check its logs."
 	}
 	return r
 }
 
-// managerEvidence says whether no manager is at work.
+// managerEvidence returns a finding and true if the manager's Lease is missing or expired.
 func managerEvidence(o *Objects) (Evidence, bool) {
 	if o.hidden("leases") {
 		return Evidence{}, false
@@ -249,7 +249,7 @@ func managerEvidence(o *Objects) (Evidence, bool) {
 	case !ok:
 		return Evidence{State: Broken, Text: "no manager holds the Lease " + v1alpha1.SystemNamespace + "/" + managerLease}, true
 	case ago > silence:
-		return Evidence{State: Broken, Text: fmt.Sprintf("the manager renewed its Lease %s ago", short(ago))}, true
+		return Evidence{State: Broken, Text: fmt.Sprintf("the manager last renewed its Lease %s ago", short(ago))}, true
 	}
 	return Evidence{}, false
 }
@@ -258,7 +258,7 @@ func addressRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "address", State: OK}
 	c := condition(l.Status.Conditions, clusterv1.ConditionAddressGranted, l.Generation)
 	if c == nil {
-		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, "no address is granted yet"
+		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, "no address is allocated yet"
 		return r
 	}
 	bad := Broken
@@ -277,26 +277,26 @@ func addressRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	for _, a := range l.Status.Addresses {
 		values = append(values, a.Value)
 		if a.Pool != "" {
-			values[len(values)-1] += " of pool " + a.Pool
+			values[len(values)-1] += " from pool " + a.Pool
 		}
 	}
 	r.Message = strings.Join(values, ", ")
 	granted := grantsOf(o, l)
 	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return granted[a.Value] })
 	if len(lost) > 0 && !o.hidden("addresses") && !o.backendOf(l).Delegated {
-		r.State, r.Message, r.Since = Broken, r.Message+": status shows "+lost[0].Value+", but the ledger has no such grant", nil
-		r.Fix = "The manager mends this by itself. If it stays so, see to the manager."
+		r.State, r.Message, r.Since = Broken, r.Message+": status shows "+lost[0].Value+", but no Address object allocates it to this LoadBalancer", nil
+		r.Fix = "The manager repairs this automatically. If it persists, check the manager's logs."
 	}
 	return r
 }
 
-// grantsOf are the addresses that l holds.
+// allocatedAddresses returns the set of addresses that are allocated to l.
 func grantsOf(o *Objects, l *clusterv1.LoadBalancer) map[string]bool {
 	granted := map[string]bool{}
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressGranted && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
 			granted[a.Spec.Address] = true
-			for _, shown := range l.Status.Addresses { // those of proxies' hosts
+			for _, shown := range l.Status.Addresses { // An allocation from a proxyHosts pool covers every proxy host's address.
 				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && o.onHost(a, at) {
 					granted[shown.Value] = true
 				}
@@ -306,7 +306,7 @@ func grantsOf(o *Objects, l *clusterv1.LoadBalancer) map[string]bool {
 	return granted
 }
 
-// poolEvidence counts the pools that l may get an address from, and names what is being released there.
+// poolEvidence reports the usage and pending releases of each AddressPool that l can use.
 func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	pools := l.Spec.AddressPools
 	if _, class := o.classOf(l); len(pools) == 0 && class != nil {
@@ -317,12 +317,12 @@ func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 		i := slices.IndexFunc(o.Pools, func(p *v1alpha1.AddressPool) bool { return p.Name == name })
 		if i < 0 {
 			if !o.hidden("addresspools") {
-				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("there is no pool %s", name)})
+				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("AddressPool %s not found", name)})
 			}
 			continue
 		}
 		s := o.Pools[i].Status
-		out = append(out, Evidence{State: stateIf(s.Free == 0, Broken), Text: fmt.Sprintf("pool %s: %d free, %d granted, %d being released", name, s.Free, s.Granted, s.Releasing)})
+		out = append(out, Evidence{State: stateIf(s.Free == 0, Broken), Text: fmt.Sprintf("pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Granted, s.Releasing)})
 		for _, a := range o.Addresses {
 			if a.Spec.Pool == name && a.Spec.Phase == v1alpha1.AddressReleasing {
 				out = append(out, Evidence{State: Waiting, Text: fmt.Sprintf("%s is being released%s", heldBy(a), against(o, a)), Since: a.Spec.ReleasingSince})
@@ -332,7 +332,7 @@ func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	return out
 }
 
-// heldBy names what an Address holds.
+// describeAllocation returns the IP address of a, including the port if a allocates a single port.
 func heldBy(a *v1alpha1.Address) string {
 	if w, err := ipam.ParseName(a.Name); err == nil && w.Port != (ipam.Port{}) {
 		return w.String()
@@ -347,7 +347,7 @@ func stateIf(bad bool, s State) State {
 	return OK
 }
 
-// publishedRung compares the Service's status with the LoadBalancer's.
+// publishedStage checks that the Service shows the LoadBalancer's addresses.
 func publishedRung(o *Objects, namespace string, key types.NamespacedName, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "published", State: Skipped}
 	s := findService(o, key)
@@ -376,19 +376,19 @@ func publishedRung(o *Objects, namespace string, key types.NamespacedName, l *cl
 	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
 	case len(missing) == 0:
 		r.State, r.Message = OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
-		// Only the agent knows about Pods that it left out.
+		// Pods that the agent excluded from the targets are reported only in the Service's condition.
 		if c != nil && c.Reason != clusterv1.ReasonProgrammed && service.PodSet(&l.Spec) != "" {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
 		}
 	default:
-		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s doesn't show %s yet", where, strings.Join(missing, ", "))
+		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s does not show %s yet", where, strings.Join(missing, ", "))
 		if t := o.tenantOf(namespace); t != nil {
 			if c := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
 				r.State, r.Reason, r.Since = Broken, c.Reason, &c.LastTransitionTime
 			}
 		}
 		if c != nil {
-			r.Evidence = append(r.Evidence, Evidence{State: Waiting, Text: "the agent says: " + c.Message, Since: &c.LastTransitionTime})
+			r.Evidence = append(r.Evidence, Evidence{State: Waiting, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
 		}
 	}
 	return r

@@ -16,7 +16,7 @@ import (
 	"fairlead.dev/fairlead/internal/policy"
 )
 
-// ParseAddress reads an IP address as people write it, or the name of an Address.
+// ParseAddress parses an IP address or the name of an Address object.
 func ParseAddress(s string) (netip.Addr, error) {
 	if a, err := netip.ParseAddr(s); err == nil && a.Zone() == "" {
 		return a.Unmap(), nil
@@ -24,11 +24,11 @@ func ParseAddress(s string) (netip.Addr, error) {
 	if w, err := ipam.ParseName(s); err == nil {
 		return w.Address, nil
 	}
-	return netip.Addr{}, fmt.Errorf("%q is neither an IP address nor the name of an Address: give one such as 192.0.2.7", s)
+	return netip.Addr{}, fmt.Errorf("%q is neither an IP address nor the name of an Address object", s)
 }
 
-// ExplainAddress says who holds an address, who serves it, and who waits for it. Who may not read the ledger is told of
-// the LoadBalancers that were read, and of nothing else.
+// ExplainAddress reports the allocation of an address, the proxies that serve it and pending
+// requests for it. If the user cannot list Addresses, it reports only on the LoadBalancers in o.
 func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	e := Explanation{Kind: kindAddress, Subject: "Address " + a.String(), Now: o.Now}
 	if o.hidden("addresses") {
@@ -39,7 +39,7 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	entry := o.entryAt(a)
 	if l := givenTo(o, a); entry == nil && l != nil {
 		by := o.describeBackend(l).Owner
-		e.Rungs = append(e.Rungs, Rung{Name: "given", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ": no AddressPool has a part in it"}, programmedRung(o, l))
+		e.Rungs = append(e.Rungs, Rung{Name: "given", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedRung(o, l))
 		e.conclude()
 		return e
 	}
@@ -56,8 +56,8 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	return e
 }
 
-// entryAt is what the ledger has of an address. Of single ports of it, all that are in one phase are made one: the granted
-// ones, if any is.
+// allocationFor returns the Address object for a, or nil. If a is allocated per port, it merges the
+// objects that share a phase, preferring Allocated.
 func (o *Objects) entryAt(a netip.Addr) *v1alpha1.Address {
 	var found []*v1alpha1.Address
 	for _, x := range o.Addresses {
@@ -93,13 +93,14 @@ func (o *Objects) entryAt(a netip.Addr) *v1alpha1.Address {
 	return all
 }
 
-// onHost says that an Address of proxies' hosts is served at a host's own address.
+// coversHostAddress reports whether x is a proxyHosts allocation and a is the address of one of
+// those hosts.
 func (o *Objects) onHost(x *v1alpha1.Address, a netip.Addr) bool {
 	at, err := netip.ParseAddr(x.Spec.Address)
 	return err == nil && at.IsUnspecified() && at.Is4() == a.Is4() && o.hostOf(x.Spec.ProxyPool, a)
 }
 
-// hostsOf are the own addresses of the hosts of a pool of proxies.
+// hostAddresses returns the addresses of the hosts in a proxy pool.
 func (o *Objects) hostsOf(pool string) (out []netip.Addr) {
 	for _, v := range views(o, pool) {
 		out = append(out, v.Addresses...)
@@ -107,7 +108,7 @@ func (o *Objects) hostsOf(pool string) (out []netip.Addr) {
 	return out
 }
 
-// hostOf says that the host of a proxy of the pool has the address.
+// isHostAddress reports whether a belongs to a host in the proxy pool.
 func (o *Objects) hostOf(pool string, a netip.Addr) bool {
 	return slices.ContainsFunc(o.Proxies, func(p *v1alpha1.Proxy) bool {
 		return p.Spec.Pool == pool && slices.ContainsFunc(p.Spec.Addresses, func(s string) bool { return sameAddress(s, a) })
@@ -119,17 +120,17 @@ func sameAddress(s string, a netip.Addr) bool {
 	return err == nil && x.Unmap() == a
 }
 
-// ownAddressRung is all that somebody may know who doesn't see the ledger.
+// ownerStage finds the LoadBalancer that has or requests a, for users who cannot list Addresses.
 func ownAddressRung(o *Objects, a netip.Addr) Rung {
-	r := Rung{Name: "own", State: Broken, Message: "none of the LoadBalancers that you may see has it, or wants it; what others have isn't visible to you"}
-	r.Fix = "Look at yours with: kubectl get lb"
+	r := Rung{Name: "own", State: Broken, Message: "no LoadBalancer that you can read has or requests this address"}
+	r.Fix = "List your LoadBalancers with: kubectl get lb"
 	for _, l := range o.LoadBalancers {
 		name := "LoadBalancer " + l.Namespace + "/" + l.Name
 		if origin, ok := service.Origin(l); ok {
-			name += ", made from Service " + origin.String() + ","
+			name += ", created for Service " + origin.String() + ","
 		}
 		if slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
-			r = Rung{Name: "own", State: OK, Message: name + " has it"}
+			r = Rung{Name: "own", State: OK, Message: name + " has this address"}
 			if c := condition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation); c == nil || c.Status != "True" {
 				r.State, r.Reason = Waiting, clusterv1.ReasonPending
 				if c != nil {
@@ -139,7 +140,7 @@ func ownAddressRung(o *Objects, a netip.Addr) Rung {
 			return r
 		}
 		if wants(l, a) {
-			r.Message, r.Fix = name+" wants it", ""
+			r.Message, r.Fix = name+" requests this address", ""
 			if c := condition(l.Status.Conditions, clusterv1.ConditionAddressGranted, l.Generation); c != nil {
 				r.Reason, r.Message, r.Since = c.Reason, r.Message+": "+c.Message, &c.LastTransitionTime
 			} else {
@@ -154,11 +155,11 @@ func wants(l *clusterv1.LoadBalancer, a netip.Addr) bool {
 	return slices.ContainsFunc(l.Spec.Addresses, func(s string) bool { return sameAddress(s, a) })
 }
 
-// poolRung says which pool the address is of.
+// poolStage reports the AddressPool that contains a.
 func poolRung(o *Objects, a netip.Addr) Rung {
 	r := Rung{Name: "pool", State: Broken, Reason: clusterv1.ReasonAddressNotInPool}
 	if o.hidden("addresspools") {
-		return Rung{Name: "pool", State: Skipped, Message: "AddressPools are not visible to you"}
+		return Rung{Name: "pool", State: Skipped, Message: "no permission to list AddressPools"}
 	}
 	var pools []*v1alpha1.AddressPool
 	for _, p := range o.Pools {
@@ -168,26 +169,26 @@ func poolRung(o *Objects, a netip.Addr) Rung {
 		}
 	}
 	if len(pools) == 0 {
-		r.Message, r.Fix = "no AddressPool has it", "Add it to an AddressPool's spec.ranges, if it should be given out."
+		r.Message, r.Fix = "no AddressPool contains this address", "To make the address available, add it to spec.ranges of an AddressPool."
 		return r
 	}
 	p := slices.MinFunc(pools, policy.CompareAge[*v1alpha1.AddressPool])
-	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("%s: %d free, %d granted, %d being released", p.Name, p.Status.Free, p.Status.Granted, p.Status.Releasing)
+	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("%s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Granted, p.Status.Releasing)
 	if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
-		// What is granted is served all the same.
+		// This is only a warning, because allocated addresses keep working.
 		r.State, r.Reason, r.Since = Warning, c.Reason, &c.LastTransitionTime
 		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Message})
 	}
 	for _, other := range pools {
 		if other != p && other.Spec.ProxyHosts == nil {
 			r.State, r.Reason = Warning, v1alpha1.ReasonRangesOverlap
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("pool %s has it too: mend one of the two", other.Name)})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("AddressPool %s also contains this address; remove the overlap", other.Name)})
 		}
 	}
 	return r
 }
 
-// ledgerRung says what the ledger has.
+// allocationStage reports the allocation state of a. entry is nil if a has no Address object.
 func ledgerRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 	r := Rung{Name: "ledger", State: Broken}
 	if entry == nil || entry.Spec.Phase != v1alpha1.AddressGranted {
@@ -197,25 +198,25 @@ func ledgerRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 	}
 	switch {
 	case entry == nil:
-		r.Message = "nobody holds it"
-		r.Fix = "Nothing, if nobody should. A LoadBalancer asks for it with spec.addresses, a Service with the annotation " + v1alpha1.AnnotationAddresses + ": " + a.String()
+		r.Message = "not allocated"
+		r.Fix = "To request the address, set spec.addresses on a LoadBalancer, or annotate a Service with " + v1alpha1.AnnotationAddresses + ": " + a.String()
 		if len(r.Evidence) > 0 {
-			r.Fix = "If the LoadBalancer should have it, create it again in this hub; else fence the proxy (spec.fenced)."
+			r.Fix = "Recreate the LoadBalancer in this hub to keep the address. Otherwise, set spec.fenced on the Proxy."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressReleasing:
 		r.State, r.Reason, r.Since = Waiting, clusterv1.ReasonPending, entry.Spec.ReleasingSince
-		r.Message = "it is being released by " + holderNames(entry) + against(o, entry)
+		r.Message = "being released by " + holderNames(entry) + against(o, entry)
 		if against(o, entry) != "" {
-			r.Fix = "Bring the proxies back, or fence or delete the Proxy of one that is gone for good. Then somebody else can have it."
+			r.Fix = "Restore the listed proxies. If one is permanently down, fence or delete its Proxy to complete the release."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressMoved:
-		r.Message = "it moved to another hub with " + holderNames(entry)
-		r.Fix = "Once no other hub serves it: kubectl delete address " + entry.Name
+		r.Message = "moved to another hub with " + holderNames(entry)
+		r.Fix = "When the other hub no longer serves the address, run: kubectl delete address " + entry.Name
 	default:
-		r.State, r.Message = OK, "granted to "+holderNames(entry)
+		r.State, r.Message = OK, "allocated to "+holderNames(entry)
 		if until, ok := heldUntil(entry); ok {
 			r.State, r.Reason = Warning, v1alpha1.ReasonHolderMissing
-			r.Message += fmt.Sprintf(", which the hub doesn't have; it is kept until %s. Create the LoadBalancer again, or write an earlier time to the annotation %s of Address %s", until, v1alpha1.AnnotationHeldUntil, entry.Name)
+			r.Message += fmt.Sprintf(", which no longer exists; the address is retained until %s. Recreate the LoadBalancer, or release the address sooner by editing the annotation %s on Address %s", until, v1alpha1.AnnotationHeldUntil, entry.Name)
 		}
 	}
 	return r
@@ -227,12 +228,12 @@ func holderNames(entry *v1alpha1.Address) string {
 		names = append(names, strings.TrimSpace(h.Namespace+"/"+h.Name+" "+strings.Join(h.Ports, ",")))
 	}
 	if len(names) == 0 {
-		return "nobody"
+		return "<none>"
 	}
 	return diag.List(names, shownNames)
 }
 
-// holdersRung says how those who hold it are served.
+// holdersStage reports whether each LoadBalancer that holds the address is programmed.
 func holdersRung(o *Objects, entry *v1alpha1.Address) Rung {
 	r := Rung{Name: "holders", State: OK, Message: count(len(entry.Spec.Holders), "LoadBalancer")}
 	for _, h := range entry.Spec.Holders {
@@ -259,11 +260,11 @@ func holdersRung(o *Objects, entry *v1alpha1.Address) Rung {
 	return r
 }
 
-// servingRung says which proxies serve it, and which serve it for somebody else.
+// servingStage reports the state of each proxy that should serve the address.
 func servingRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 	r := Rung{Name: "proxies", State: OK}
 	if o.hidden("proxies") || o.hidden("leases") {
-		return Rung{Name: "proxies", State: Skipped, Message: "proxies are not visible to you"}
+		return Rung{Name: "proxies", State: Skipped, Message: "no permission to read proxy status"}
 	}
 	serving := 0
 	for _, v := range views(o, entry.Spec.ProxyPool) {
@@ -276,22 +277,23 @@ func servingRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 	}
 	switch {
 	case serving == 0:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "no live proxy of pool "+entry.Spec.ProxyPool+" serves it"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "proxy pool "+entry.Spec.ProxyPool+" has no live proxy"
 	case slices.ContainsFunc(r.Evidence, func(e Evidence) bool { return e.State == Broken || e.State == Warning }):
-		r.State, r.Message = Warning, onProxies(serving)+" of pool "+entry.Spec.ProxyPool
+		r.State, r.Message = Warning, onProxies(serving)+" in pool "+entry.Spec.ProxyPool
 	default:
-		r.Message = onProxies(serving) + " of pool " + entry.Spec.ProxyPool
+		r.Message = onProxies(serving) + " in pool " + entry.Spec.ProxyPool
 	}
 	return r
 }
 
-// otherwise is what a proxy says of the address that the ledger doesn't: ports that it refuses, and other holders that it serves.
+// conflictEvidence lists the ports of an address that a proxy rejected, and the proxy's conflicting
+// claims to the address.
 func otherwise(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
 	out := claims(v, a)
 	for namespace, report := range v.Reports {
 		for _, f := range report.Refused {
 			if slices.ContainsFunc(entry.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == namespace && h.Name == f.LoadBalancer }) {
-				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s refuses %s of %s/%s: %s: %s", v.Name, portName(&f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
+				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s rejected %s of %s/%s: %s: %s", v.Name, portName(&f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
 			}
 		}
 	}
@@ -299,13 +301,13 @@ func otherwise(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
 	return out
 }
 
-// claims are those whom a proxy says that it serves the address for against the ledger: where their namespace is gone from the
-// hub, its report in fairlead-system says so.
+// claimEvidence lists the LoadBalancers for which a proxy serves a without a matching allocation.
+// Proxies report claims for deleted namespaces in fairlead-system.
 func claims(v *ack.Proxy, a netip.Addr) []Evidence {
 	var out []Evidence
 	add := func(namespace string, s v1alpha1.ServedAddress) {
 		if is, err := ipam.ParseName(s.Address); err == nil && (is.Address == a || is.Hosts == v.Pool && is.Address.Is4() == a.Is4() && slices.Contains(v.Addresses, a)) {
-			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s serves it for %s/%s, against the ledger: fence the proxy if that is wrong", v.Name, namespace, s.LoadBalancer)})
+			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s serves the address for %s/%s without a matching allocation; fence the proxy if this is unintended", v.Name, namespace, s.LoadBalancer)})
 		}
 	}
 	for _, namespace := range sortedNamespaces(v.Reports) {
@@ -322,23 +324,23 @@ func claims(v *ack.Proxy, a netip.Addr) []Evidence {
 	return out
 }
 
-// wantedRung names LoadBalancers that want the address and don't have it; false: none does.
+// requestsStage lists the LoadBalancers that are waiting for a. It returns false if there are none.
 func wantedRung(o *Objects, a netip.Addr) (Rung, bool) {
 	r := Rung{Name: "wanted", State: Warning}
 	for _, l := range o.LoadBalancers {
 		if !wants(l, a) || grantsOf(o, l)[a.String()] || l.DeletionTimestamp != nil {
 			continue
 		}
-		text, since := fmt.Sprintf("%s/%s wants it", l.Namespace, l.Name), &l.CreationTimestamp
+		text, since := fmt.Sprintf("%s/%s requests this address", l.Namespace, l.Name), &l.CreationTimestamp
 		if c := condition(l.Status.Conditions, clusterv1.ConditionAddressGranted, l.Generation); c != nil && c.Status != "True" {
 			r.Reason = cmp.Or(r.Reason, c.Reason)
 			text, since = text+": "+c.Reason+": "+c.Message, &c.LastTransitionTime
 		}
 		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: text, Since: since})
 	}
-	r.Message = fmt.Sprintf("by %s that doesn't have it", count(len(r.Evidence), "LoadBalancer"))
+	r.Message = fmt.Sprintf("%s is waiting for this address", count(len(r.Evidence), "LoadBalancer"))
 	if len(r.Evidence) > 1 {
-		r.Message = fmt.Sprintf("by %s that don't have it", count(len(r.Evidence), "LoadBalancer"))
+		r.Message = fmt.Sprintf("%s are waiting for this address", count(len(r.Evidence), "LoadBalancer"))
 	}
 	return r, len(r.Evidence) > 0
 }

@@ -12,13 +12,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// said is what a proxy reports of a target.
+// targetReport is one proxy's report entry for a target.
 type said struct {
 	proxy *ack.Proxy
 	entry *v1alpha1.ReportedMember
 }
 
-// saidOf is what proxies that are live report of target i, by the proxies' names.
+// targetReports returns the live proxies' entries for target i of g, sorted by proxy name.
 func saidOf(o *Objects, g *v1alpha1.TargetGroup, i int) []said {
 	var out []said
 	for _, v := range views(o, "") {
@@ -35,7 +35,8 @@ func saidOf(o *Objects, g *v1alpha1.TargetGroup, i int) []said {
 	return out
 }
 
-// memberStatus is what the manager says of target i; nil: it is plainly active.
+// targetStatus returns the status entry for target i of g. It returns nil for active targets, which
+// have no entry.
 func memberStatus(g *v1alpha1.TargetGroup, i int) *v1alpha1.MemberStatus {
 	for j := range g.Status.Targets {
 		if g.Status.Targets[j].UID == g.Spec.Targets[i].UID {
@@ -45,7 +46,7 @@ func memberStatus(g *v1alpha1.TargetGroup, i int) *v1alpha1.MemberStatus {
 	return nil
 }
 
-// checksRung says which of the proxies that check the target find it unhealthy, by which check and since when.
+// checksStage reports the health check results for target i of g.
 func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	r := Rung{Name: "checks", State: OK}
 	m := memberStatus(g, i)
@@ -54,12 +55,12 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 		since = m.Since
 	}
 	if o.MayNot("proxies", "leases", "proxyreports", "loadbalancerclasses") {
-		r.Message = "no proxy finds it unhealthy, by its TargetGroup's status"
+		r.Message = "no failed health checks in the TargetGroup's status"
 		switch {
 		case m == nil || m.State != stateUnhealthy:
 		case mayPass(g, m):
 			r.State, r.Reason, r.Since = Warning, v1alpha1.ReasonMembersUnhealthy, since
-			r.Message = "it fails at the port of one Service at least: what the proxies' checks find at the others' ports is not visible to you"
+			r.Message = "health checks fail on at least one Service's port; no permission to read the results for other ports"
 			if m.Message != "" {
 				r.Evidence = []Evidence{{State: Warning, Text: m.Message}}
 			}
@@ -70,7 +71,7 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	}
 	pools := poolsOf(o, g)
 	if len(pools) == 0 {
-		r.State, r.Message = Skipped, "no proxy serves a LoadBalancer that selects it, so none checks it"
+		r.State, r.Message = Skipped, "not checked, because no proxy serves a LoadBalancer that selects this target"
 		return r
 	}
 	unwell := map[string]bool{}
@@ -88,7 +89,7 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "checks of single LoadBalancers fail, as of Services without a Pod there: " + diag.List(others, shownNames)})
+		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "some per-Service health checks fail, which is expected if the Service has no Pod on this Node: " + diag.List(others, shownNames)})
 	}
 	live := 0
 	for _, v := range views(o, "") {
@@ -99,25 +100,25 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	at := failsOnlyAt(o, g, i)
 	switch {
 	case live == 0:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "no proxy is live that could check it"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "there is no live proxy to run health checks"
 	case len(unwell) == 0:
-		r.Message = fmt.Sprintf("none of %s finds it unhealthy", count(live, "live proxy"))
+		r.Message = fmt.Sprintf("healthy on %s", count(live, "live proxy"))
 	case len(at) > 0:
 		r.State, r.Reason = Warning, v1alpha1.ReasonMembersUnhealthy
-		r.Message = fmt.Sprintf("it fails at the port of %s, and passes at the others'", diag.List(at, shownNames))
+		r.Message = fmt.Sprintf("health checks fail only on the port of %s", diag.List(at, shownNames))
 	case len(unwell) < live:
 		r.State, r.Reason = Warning, v1alpha1.ReasonMembersUnhealthy
-		r.Message = fmt.Sprintf("%d of %d proxies find it unhealthy and the others do not: look at the way from those to it", len(unwell), live)
+		r.Message = fmt.Sprintf("unhealthy on %d of %d proxies; check the network between those proxies and the Node", len(unwell), live)
 	default:
 		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
-		r.Message = fmt.Sprintf("all live proxies (%d) find it unhealthy", live)
-		r.Fix = "Ask it from a proxy's host, at the port that the check names: a refusal means that nothing listens there (is kube-proxy running on the Node?), no answer means a firewall between, or a Node that is down."
+		r.Message = fmt.Sprintf("unhealthy on all live proxies (%d)", live)
+		r.Fix = "Connect to the health check port from a proxy host. If the connection is refused, check that kube-proxy is running on the Node. If it times out, check the firewall and that the Node is up."
 	}
 	return r
 }
 
-// failsOnlyAt names the LoadBalancers whose ports target i of a group that is checked by port fails, if it passes at those of others;
-// else none: the group's targets have a check that is theirs alone.
+// partialFailures returns the LoadBalancers on whose ports target i fails the fallback TCP health
+// check. It returns nil if g does not use the fallback or the target fails on all ports.
 func failsOnlyAt(o *Objects, g *v1alpha1.TargetGroup, i int) []string {
 	if g.CheckedByPort() == "" {
 		return nil

@@ -11,7 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// machinesRungs says what the manager says of the Machines or Nodes that are l's targets; of other targets there is none.
+// machinesStages returns a stage for the Machines or Nodes that l targets, or nil for other target
+// kinds.
 func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionTargetsFollowed)
 	if c == nil {
@@ -21,7 +22,7 @@ func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
 	if translate.KindOf(l) == rules.Nodes {
 		r.Name = "nodes"
 	}
-	r.fromCondition(c, Warning) // they stay as they are, and serve
+	r.fromCondition(c, Warning) // Existing targets keep serving when the sync fails.
 	all := 0
 	for i := range l.Status.Targets {
 		if rules.State(l.Status.Targets[i].State) != rules.Removed {
@@ -32,7 +33,7 @@ func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
 	if r.State == OK {
 		r.Reason, r.Message, r.Since = "", active, nil
 	} else {
-		r.Message = active + ". " + strings.TrimSuffix(c.Message, ".") // which says what to do
+		r.Message = active + ". " + strings.TrimSuffix(c.Message, ".") // The condition's message includes the fix.
 	}
 	for i := range l.Status.Targets {
 		t := &l.Status.Targets[i]
@@ -47,7 +48,7 @@ func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
 	return []Rung{r}
 }
 
-// stateOfMachine is OK for one that takes connections, and Skipped for one that is to take none.
+// stateOfMachine maps a target's lifecycle state to a display state.
 func stateOfMachine(t *clusterv1.TargetStatus) State {
 	switch rules.State(t.State) {
 	case rules.Active:

@@ -10,24 +10,24 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Elsewhere is what was read of a hub that is another cluster than the one that was asked.
+// RemoteHub holds the objects read from the hub of a separate management cluster.
 type Elsewhere struct {
 	*Objects
-	// Namespace is that cluster's Tenant's.
+	// Namespace is the management cluster's namespace in the hub.
 	Namespace string
 }
 
-// isMirrored says that an agent has a hub elsewhere serve a LoadBalancer of this cluster.
+// isMirrored reports whether an agent mirrors l to a remote hub.
 func isMirrored(l *clusterv1.LoadBalancer) bool {
 	return slices.Contains(l.Finalizers, clusterv1.MirrorFinalizer) || meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionMirrored) != nil
 }
 
-// mirroredRungs say why such a LoadBalancer is served, or isn't: by what its agent wrote, and by what the hub has where that was looked
-// at; nil: it wasn't.
+// mirroredStages diagnoses a mirrored LoadBalancer. If hub is nil, it uses only the conditions that
+// the agent copied from the hub.
 func mirroredRungs(l *clusterv1.LoadBalancer, hub *Elsewhere) []Rung {
-	out := []Rung{told(l, "mirrored", clusterv1.ConditionMirrored, "", "the agent has not written it to the hub yet: see that it runs with --management")}
+	out := []Rung{told(l, "mirrored", clusterv1.ConditionMirrored, "", "not synced to the hub yet; check that the agent runs with --management")}
 	if out[0].State == OK && hub == nil {
-		out[0].Message += " Give --hub-kubeconfig to look there as well."
+		out[0].Message += " Use --hub-kubeconfig to also inspect the hub."
 	}
 	if hub != nil {
 		out = append(out, hubRungs(hub, management.Key(l))...)
@@ -35,22 +35,22 @@ func mirroredRungs(l *clusterv1.LoadBalancer, hub *Elsewhere) []Rung {
 		for _, r := range []struct{ name, kind string }{
 			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressGranted}, {"programmed", clusterv1.ConditionProgrammed},
 		} {
-			out = append(out, told(l, r.name, r.kind, "as the hub says", "the hub has not spoken of it as it stands here yet"))
+			out = append(out, told(l, r.name, r.kind, "reported by the hub", "the hub has not reported status for this generation yet"))
 		}
 	}
 	out = append(out, machinesRungs(l)...)
 	if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
-		r := told(l, "endpoint", clusterv1.ConditionEndpointPublished, "its Cluster has it", "the agent has not looked at its Cluster's endpoint yet")
+		r := told(l, "endpoint", clusterv1.ConditionEndpointPublished, "published to the Cluster", "the agent has not reconciled the Cluster's endpoint yet")
 		if r.State.bad() {
-			r.State = Warning // it is served
+			r.State = Warning // The load balancer itself still works.
 		}
 		out = append(out, r)
 	}
 	return out
 }
 
-// told is a rung by a condition that the agent wrote. well is what to say where that says no more than its name, none where it doesn't
-// speak of the present generation.
+// conditionStage builds a stage from a condition of l. It uses okMessage if the condition is true
+// and has no message, and pendingMessage if it is missing or stale.
 func told(l *clusterv1.LoadBalancer, name, kind, well, none string) Rung {
 	r := Rung{Name: name, State: Waiting, Reason: clusterv1.ReasonPending, Message: none}
 	if c := condition(l.Status.Conditions, kind, l.Generation); c != nil {
@@ -62,7 +62,7 @@ func told(l *clusterv1.LoadBalancer, name, kind, well, none string) Rung {
 	return r
 }
 
-// hubRungs are those of what the hub has of a LoadBalancer.
+// hubStages diagnoses the hub's copy of a mirrored LoadBalancer.
 func hubRungs(hub *Elsewhere, of types.NamespacedName) []Rung {
 	out := []Rung{tenantRung(hub.Objects, hub.Namespace)}
 	for _, l := range hub.LoadBalancers {
@@ -71,7 +71,7 @@ func hubRungs(hub *Elsewhere, of types.NamespacedName) []Rung {
 		}
 	}
 	return append(out, Rung{
-		Name: "accepted", State: Broken, Message: fmt.Sprintf("the hub has no LoadBalancer in namespace %s that was made from it", hub.Namespace),
-		Fix: "See that this is the agent's hub, and namespace; else what the condition Mirrored says.",
+		Name: "accepted", State: Broken, Message: fmt.Sprintf("the hub has no LoadBalancer in namespace %s that mirrors this one", hub.Namespace),
+		Fix: "Check that --hub-kubeconfig and --hub-namespace match the agent's flags, then check the Mirrored condition.",
 	})
 }

@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// says sets a condition of a LoadBalancer's present generation.
+// setCondition sets a condition for the current generation of l.
 func says(l *clusterv1.LoadBalancer, kind, reason, message string, yes bool) {
 	c := metav1.Condition{Type: kind, Status: metav1.ConditionFalse, Reason: reason, Message: message, ObservedGeneration: l.Generation}
 	if yes {
@@ -20,12 +20,13 @@ func says(l *clusterv1.LoadBalancer, kind, reason, message string, yes bool) {
 	meta.SetStatusCondition(&l.Status.Conditions, c)
 }
 
-// Of a LoadBalancer in a management cluster that isn't the hub, what is said is the agent's word, or the hub's where that is looked at.
+// A mirrored LoadBalancer is explained from its conditions, or from the hub's objects if they are
+// available.
 func TestALoadBalancerOfAManagementClusterIsExplained(t *testing.T) {
 	fresh := func() *clusterv1.LoadBalancer {
 		l := held("api", nil)
 		l.Generation = 4
-		says(l, clusterv1.ConditionMirrored, clusterv1.ReasonAsExpected, "It is LoadBalancer x in namespace mgmt of the hub.", true)
+		says(l, clusterv1.ConditionMirrored, clusterv1.ReasonAsExpected, "Mirrored to LoadBalancer mgmt/x in the hub.", true)
 		for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed} {
 			says(l, kind, kind, "", true)
 		}
@@ -44,16 +45,16 @@ func TestALoadBalancerOfAManagementClusterIsExplained(t *testing.T) {
 		rungs  string
 		says   string
 	}{
-		"all is well": {nil, nil, true, "mirrored=ok accepted=ok address=ok programmed=ok endpoint=ok", "--hub-kubeconfig"},
-		"the hub is away": {func(l *clusterv1.LoadBalancer) {
-			says(l, clusterv1.ConditionMirrored, "HubUnreachable", "It is away.", false)
-		}, nil, false, "mirrored=broken accepted=ok address=ok programmed=ok endpoint=ok", "It is away."},
-		"it has changed": {func(l *clusterv1.LoadBalancer) { l.Generation++ }, nil, false, "mirrored=waiting accepted=waiting address=waiting programmed=waiting endpoint=warning", "not written it to the hub yet"},
+		"no problems": {nil, nil, true, "mirrored=ok accepted=ok address=ok programmed=ok endpoint=ok", "--hub-kubeconfig"},
+		"hub unreachable": {func(l *clusterv1.LoadBalancer) {
+			says(l, clusterv1.ConditionMirrored, "HubUnreachable", "The hub is unreachable.", false)
+		}, nil, false, "mirrored=broken accepted=ok address=ok programmed=ok endpoint=ok", "The hub is unreachable."},
+		"stale conditions": {func(l *clusterv1.LoadBalancer) { l.Generation++ }, nil, false, "mirrored=waiting accepted=waiting address=waiting programmed=waiting endpoint=warning", "not synced to the hub yet"},
 		"two endpoints": {func(l *clusterv1.LoadBalancer) {
 			says(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonEndpointConflict, "Two.", false)
 		}, nil, true, "mirrored=ok accepted=ok address=ok programmed=ok endpoint=warning", "Two."},
-		"the hub's own":    {nil, &Elsewhere{Namespace: "mgmt", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "There is no class edge."},
-		"it hasn't got it": {nil, &Elsewhere{Namespace: "other", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "the hub has no LoadBalancer in namespace other"},
+		"rejected in the hub":  {nil, &Elsewhere{Namespace: "mgmt", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "There is no class edge."},
+		"missing from the hub": {nil, &Elsewhere{Namespace: "other", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "the hub has no LoadBalancer in namespace other"},
 	} {
 		l := fresh()
 		if c.change != nil {

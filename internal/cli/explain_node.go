@@ -16,10 +16,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// shownNames is how many names are listed until the rest is counted.
+// maxListedNames is the number of names after which a list in a message is truncated.
 const shownNames = 5
 
-// ExplainNode says why a tenant's Node gets connections, or doesn't. namespace is its Tenant's in the hub.
+// ExplainNode reports whether a tenant cluster's Node receives connections. namespace is the
+// Tenant's namespace in the hub.
 func ExplainNode(o *Objects, namespace, name string) Explanation {
 	e := Explanation{Kind: kindNode, Subject: "Node " + name, Now: o.Now}
 	if t := o.tenantOf(namespace); t != nil {
@@ -49,7 +50,8 @@ func findNode(o *Objects, name string) *corev1.Node {
 	return o.Nodes[i]
 }
 
-// findTarget is the TargetGroup of a namespace with a target of that name, those that mirror Nodes first; nil: there is none.
+// findTarget returns the group and index of the named target, or a nil group if there is none. It
+// prefers groups that mirror Nodes.
 func findTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int) {
 	var found *v1alpha1.TargetGroup
 	at := -1
@@ -68,28 +70,28 @@ func findTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int)
 	return found, at
 }
 
-// mirrorsNodes: an agent writes the group, from its cluster's Nodes.
+// mirrorsNodes reports whether an agent generates g from its cluster's Nodes.
 func mirrorsNodes(g *v1alpha1.TargetGroup) bool {
 	return g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
 }
 
-// nodeRung looks at the Node itself, as the agent judges it.
+// nodeStage checks whether the Node qualifies as a target, using the agent's rules.
 func nodeRung(o *Objects, name string, n *corev1.Node) Rung {
 	r := Rung{Name: "node", State: Broken}
 	switch {
 	case o.Nodes == nil:
-		r.State, r.Message = Skipped, "not looked at; give --tenant-kubeconfig to see it too"
+		r.State, r.Message = Skipped, "skipped; requires --tenant-kubeconfig"
 		return r
 	case n == nil:
-		r.Message, r.Fix = "the tenant cluster has no Node "+name, "Look for its name with: kubectl get nodes"
+		r.Message, r.Fix = "the tenant cluster has no Node "+name, "List Nodes with: kubectl get nodes"
 		return r
 	}
 	t, why := node.Target(n)
 	if why != "" {
-		r.Message = "it is no target: " + why
-		r.Fix = "If it should be one, take that away: the label with kubectl label node " + name + " " + corev1.LabelNodeExcludeBalancers + "-; an address comes from the kubelet or the cloud provider."
+		r.Message = "the Node is not a target: " + why
+		r.Fix = "If the Node is excluded by label, run kubectl label node " + name + " " + corev1.LabelNodeExcludeBalancers + "-. If it has no address, check the kubelet or cloud provider."
 		if n.DeletionTimestamp != nil {
-			r.Reason, r.Since, r.Fix = clusterv1.ReasonDeleting, n.DeletionTimestamp, "Nothing, if it should go."
+			r.Reason, r.Since, r.Fix = clusterv1.ReasonDeleting, n.DeletionTimestamp, "No action is needed if the deletion is intended."
 		}
 		return r
 	}
@@ -100,25 +102,26 @@ func nodeRung(o *Objects, name string, n *corev1.Node) Rung {
 	i := slices.IndexFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady })
 	switch {
 	case i < 0:
-		r.State, r.Evidence = Warning, []Evidence{{State: Warning, Text: "its kubelet has never said that it is Ready"}}
+		r.State, r.Evidence = Warning, []Evidence{{State: Warning, Text: "the Node has no Ready condition"}}
 	case n.Status.Conditions[i].Status != corev1.ConditionTrue:
 		c := n.Status.Conditions[i]
-		// It is judged by checks of the proxies, which see what clients would see.
+		// This is only a warning, because proxies route by their own health checks, not by Node
+		// readiness.
 		r.State = Warning
 		r.Evidence = []Evidence{{State: Warning, Text: strings.TrimSuffix(fmt.Sprintf("Ready is %s: %s: %s", c.Status, c.Reason, c.Message), ": "), Since: &c.LastTransitionTime}}
 	}
 	if n.Spec.Unschedulable {
-		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "it is cordoned, which changes nothing here"})
+		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "the Node is cordoned, which does not affect load balancing"})
 	}
 	return r
 }
 
-// targetRung says what the hub has of the Node.
+// targetStage checks that the Node's target in the hub is valid and up to date.
 func targetRung(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung {
 	r := Rung{Name: "target", State: Broken}
 	if g == nil {
-		r.Reason, r.Message = clusterv1.ReasonNoTargets, fmt.Sprintf("no TargetGroup of namespace %s has a target %s", namespace, name)
-		r.Fix = "Look for the name with kubectl get nodes in the tenant cluster; if it is there and has an address, see to the tenant's agent: its log says what it can't do."
+		r.Reason, r.Message = clusterv1.ReasonNoTargets, fmt.Sprintf("no TargetGroup in namespace %s has a target named %s", namespace, name)
+		r.Fix = "Run kubectl get nodes in the tenant cluster. If the Node exists and has an address, check the agent's logs."
 		return r
 	}
 	t := &g.Spec.Targets[i]
@@ -132,44 +135,44 @@ func targetRung(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.
 		switch {
 		case why != "":
 		case wanted.UID != t.UID:
-			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": it stands for an earlier Node of that name; the agent has yet to write the present one"
+			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": the Node was recreated; waiting for the agent to sync it"
 		case !slices.Equal(wanted.Addresses, t.Addresses):
-			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": the agent has yet to write the Node's present addresses"
+			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to sync the Node's addresses"
 		case wanted.State != t.State && !(wanted.State == v1alpha1.TargetServing && t.State == ""):
-			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": the agent has yet to write that it is "+string(wanted.State)
+			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to set the state to "+string(wanted.State)
 		}
 	}
 	if until, ok := heldUntil(g); ok && r.State == OK {
 		r.State, r.Reason = Warning, syncer.ReasonNodesMissing
-		r.Message += fmt.Sprintf("; most Nodes of the cluster are missing, and stay targets until %s", until)
+		r.Message += fmt.Sprintf("; most of the cluster's Nodes are missing and are retained as targets until %s", until)
 	}
 	return r
 }
 
-// drainRung says who told it to drain, and who still has connections open.
+// drainStage reports why a target is draining and which proxies still have connections to it.
 func drainRung(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung {
-	r := Rung{Name: "drain", State: Waiting, Message: "it is told to drain"}
+	r := Rung{Name: "drain", State: Waiting, Message: "a drain was requested"}
 	_, group := g.Annotations[clusterv1.DisabledAnnotation]
 	switch {
 	case group:
 		r.Message = fmt.Sprintf("TargetGroup %s/%s has the annotation %s", g.Namespace, g.Name, clusterv1.DisabledAnnotation)
-		r.Fix = fmt.Sprintf("To have it back: fairlead drain target %s -n %s --undo", g.Name, g.Namespace)
+		r.Fix = fmt.Sprintf("To undo the drain, run: fairlead drain target %s -n %s --undo", g.Name, g.Namespace)
 	case g.DeletionTimestamp != nil:
-		r.Message, r.Fix = fmt.Sprintf("TargetGroup %s/%s is being deleted", g.Namespace, g.Name), "Nothing, if it should go."
+		r.Message, r.Fix = fmt.Sprintf("TargetGroup %s/%s is being deleted", g.Namespace, g.Name), "No action is needed if the deletion is intended."
 	case !mirrorsNodes(g):
-		r.Message = "its TargetGroup says state Draining"
-		r.Fix = fmt.Sprintf("To have it back: fairlead drain target %s %s -n %s --undo", g.Name, g.Spec.Targets[i].Name, g.Namespace)
+		r.Message = "the TargetGroup sets the target's state to Draining"
+		r.Fix = fmt.Sprintf("To undo the drain, run: fairlead drain target %s %s -n %s --undo", g.Name, g.Spec.Targets[i].Name, g.Namespace)
 	default:
-		r.Fix = fmt.Sprintf("To have it back: fairlead drain node %s --undo; where the cluster autoscaler's taint did it, the autoscaler decides.", g.Spec.Targets[i].Name)
+		r.Fix = fmt.Sprintf("To undo the drain, run fairlead drain node %s --undo. This does not stop a drain that the cluster autoscaler started.", g.Spec.Targets[i].Name)
 		if n != nil {
-			r.Message = "it has the cluster autoscaler's taint"
+			r.Message = "the Node has the cluster autoscaler's taint"
 			if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled {
 				r.Message = "the Node has the annotation " + clusterv1.DisabledAnnotation
 			}
 		}
 	}
 	if m := memberStatus(g, i); m != nil {
-		r.Message += ", and is " + m.State
+		r.Message += "; the target is " + m.State
 		r.Since = m.Since
 	}
 	for _, s := range saidOf(o, g, i) {
@@ -177,18 +180,18 @@ func drainRung(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung 
 		case v1alpha1.ReportedDraining:
 			r.Evidence = append(r.Evidence, Evidence{State: Waiting, Text: fmt.Sprintf("%s has %s", s.proxy.Name, count(int(s.entry.OpenConnections), "open connection"))})
 		case v1alpha1.ReportedGone:
-			r.Evidence = append(r.Evidence, Evidence{State: OK, Text: s.proxy.Name + " has let go of it"})
+			r.Evidence = append(r.Evidence, Evidence{State: OK, Text: s.proxy.Name + " has finished draining"})
 		}
 	}
 	return r
 }
 
-// usersRung names the LoadBalancers that send to the group.
+// usedByStage lists the LoadBalancers that select g.
 func usersRung(o *Objects, g *v1alpha1.TargetGroup) Rung {
 	r := Rung{Name: "used by", State: OK}
 	users := usersOf(o, g)
 	if len(users) == 0 {
-		r.Message = "no LoadBalancer selects it"
+		r.Message = "no LoadBalancer selects this target"
 		return r
 	}
 	var names []string
@@ -199,7 +202,7 @@ func usersRung(o *Objects, g *v1alpha1.TargetGroup) Rung {
 	return r
 }
 
-// userName is the Service that a LoadBalancer was made for, else itself.
+// displayName returns the kind and name of the Service that l was created for, or of l itself.
 func userName(l *clusterv1.LoadBalancer) string {
 	if origin, ok := service.Origin(l); ok {
 		return "Service " + origin.String()
@@ -207,7 +210,7 @@ func userName(l *clusterv1.LoadBalancer) string {
 	return "LoadBalancer " + l.Namespace + "/" + l.Name
 }
 
-// usersOf are the LoadBalancers that select a group, by name.
+// selectingLoadBalancers returns the LoadBalancers that select g, sorted by name.
 func usersOf(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
 	var out []*clusterv1.LoadBalancer
 	for _, l := range o.LoadBalancers {
@@ -219,7 +222,7 @@ func usersOf(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
 	return out
 }
 
-// problemOfTarget is what is wrong with target i; false: it may be sent to.
+// targetProblem returns the problem that makes target i of g unusable, and whether there is one.
 func problemOfTarget(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a translate.Admission) (lb.Problem, bool) {
 	alone := g.DeepCopy()
 	alone.Spec.Targets = alone.Spec.Targets[i : i+1]

@@ -14,13 +14,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ExplainProxy says whether a proxy serves what the hub says, and what it can't do.
+// ExplainProxy reports whether a proxy is live and has applied the hub's configuration.
 func ExplainProxy(o *Objects, name string) Explanation {
 	e := Explanation{Kind: kindProxy, Subject: "Proxy " + name, Now: o.Now}
 	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == name })
 	if i < 0 {
 		e.Rungs = append(e.Rungs, Rung{Name: "registered", State: Broken, Message: "the hub has no Proxy " + name,
-			Fix: "Look for its name with kubectl get proxies. If it has never been there, the log of fairlead proxy on its host says why."})
+			Fix: "List proxies with kubectl get proxies. If the proxy never registered, check its logs."})
 		e.Rungs = append(e.Rungs, unreached("process", "hub", "applied", "ports", "members", "releases")...)
 		e.conclude()
 		return e
@@ -54,12 +54,12 @@ func registeredRung(o *Objects, p *v1alpha1.Proxy) Rung {
 		return c.Spec.Proxy != nil && c.Spec.Proxy.Pool == p.Spec.Pool
 	})
 	if !used && !o.hidden("loadbalancerclasses") {
-		r.State, r.Message = Warning, r.Message+": no LoadBalancerClass names that pool, so it serves nothing"
+		r.State, r.Message = Warning, r.Message+": the proxy is idle because no LoadBalancerClass uses this pool"
 	}
 	return r
 }
 
-// processRung says whether a process speaks for the Proxy.
+// processStage reports whether the proxy process is running and ready.
 func processRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	state, text, since := proxyState(o, v)
 	r := Rung{Name: "process", State: state, Message: text, Since: since}
@@ -69,37 +69,37 @@ func processRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	case p.Status.Phase == v1alpha1.ProxyLeft:
 		r.State, r.Reason = Broken, "Left"
 	case !v.Live:
-		r.Fix = "See to fairlead proxy on its host, and to the way from there to the hub. If the host is gone for good, set spec.fenced of the Proxy: what it holds up then goes on."
+		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to unblock drains and address releases."
 	case state == Waiting:
 		r.Reason = clusterv1.ReasonPending
-		r.Fix = "Wait; the proxy's log says what for."
+		r.Fix = "Wait, or check the proxy's logs for progress."
 	case state == Broken:
 		if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil {
 			r.Reason, r.Message = c.Reason, c.Message
 		}
-		r.Fix = cmp.Or(Fix(r.Reason), "The proxy's log says why.")
+		r.Fix = cmp.Or(Fix(r.Reason), "Check the proxy's logs.")
 	case frozen(p) != nil:
 		r.State, r.Message, r.Since = OK, "live", nil
 	}
 	return r
 }
 
-// hubRung says whether the proxy's hub is this one.
+// hubStage checks that the proxy is neither frozen nor synced with a different hub.
 func hubRung(o *Objects, p *v1alpha1.Proxy) Rung {
-	r := Rung{Name: "hub", State: OK, Message: "it follows this hub"}
+	r := Rung{Name: "hub", State: OK, Message: "synced with this hub"}
 	if c := frozen(p); c != nil {
-		r.State, r.Reason, r.Message, r.Since = Waiting, c.Reason, fmt.Sprintf("frozen in epoch %d, it serves on what it had: %s", p.Status.Epoch, c.Message), &c.LastTransitionTime
+		r.State, r.Reason, r.Message, r.Since = Waiting, c.Reason, fmt.Sprintf("frozen in epoch %d and serving its last known configuration: %s", p.Status.Epoch, c.Message), &c.LastTransitionTime
 		return r
 	}
 	if o.HubUID != "" && p.Status.HubUID != "" && o.HubUID != p.Status.HubUID {
-		r.State, r.Message = Warning, fmt.Sprintf("it has written last that its hub is %s, and this one is %s", p.Status.HubUID, o.HubUID)
+		r.State, r.Message = Warning, fmt.Sprintf("the proxy last reported hub UID %s, but this hub's UID is %s", p.Status.HubUID, o.HubUID)
 	}
 	return r
 }
 
-// appliedRung compares how far the proxy has come with what the hub has now.
+// appliedStage compares the proxy's applied resource versions with the hub's objects.
 func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
-	r := Rung{Name: "applied", State: OK, Message: fmt.Sprintf("%s, up to version %d of LoadBalancers, %d of TargetGroups, %d of Addresses",
+	r := Rung{Name: "applied", State: OK, Message: fmt.Sprintf("%s; resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
 		count(int(p.Status.Frontends), "frontend"), v.Through[ack.LoadBalancers], v.Through[ack.TargetGroups], v.Through[ack.Addresses])}
 	newer := 0
 	behind := func(o metav1.Object, through ack.Version) {
@@ -118,16 +118,16 @@ func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	}
 	if newer > 0 {
 		r.State = Warning
-		r.Message += fmt.Sprintf("; %s newer, which it has yet to say that it applied (at rest it says so every 10 s)", count(newer, "object"))
+		r.Message += fmt.Sprintf("; changes to %s are not acknowledged yet (an idle proxy reports every 10s)", count(newer, "object"))
 	}
 	if len(p.Status.Held) > 0 {
 		r.State = Warning
-		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("it can't write its report to %s: %s; what it says proves nothing there", count(len(p.Status.Held), "namespace"), diag.List(p.Status.Held, shownNames))})
+		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("cannot write ProxyReports in %s (%s), so changes there are unconfirmed", count(len(p.Status.Held), "namespace"), diag.List(p.Status.Held, shownNames))})
 	}
 	return r
 }
 
-// portsRung lists what the proxy refuses, or serves without something that was asked for.
+// portsStage lists the ports that the proxy reports as rejected or degraded.
 func portsRung(v *ack.Proxy) Rung {
 	r := Rung{Name: "ports", State: OK}
 	refused, without, failing := 0, 0, 0
@@ -137,7 +137,7 @@ func portsRung(v *ack.Proxy) Rung {
 			f := &report.Refused[i]
 			refused++
 			r.Reason = cmp.Or(r.Reason, f.Problem.Reason)
-			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: fmt.Sprintf("refuses %s of %s/%s: %s: %s", portName(f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
+			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: fmt.Sprintf("rejected %s of %s/%s: %s: %s", portName(f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
 		}
 		for i := range report.ServedWithout {
 			f := &report.ServedWithout[i]
@@ -150,28 +150,29 @@ func portsRung(v *ack.Proxy) Rung {
 				continue
 			}
 			without++
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("serves %s of %s/%s without %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a part"), f.Problem.Reason, f.Problem.Message)})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("serves %s of %s/%s without %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
 		}
 		if report.Truncated {
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: "its report in " + namespace + " had no room for all: it proves nothing there"})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: "the ProxyReport in namespace " + namespace + " is truncated, so changes there are unconfirmed"})
 		}
 	}
-	r.Message = "all that are meant for it are served"
+	r.Message = "all ports are served"
 	switch {
 	case refused > 0:
-		r.State, r.Message = Broken, fmt.Sprintf("%d refused, %d served without a part", refused, without)
+		r.State, r.Message = Broken, fmt.Sprintf("%d rejected, %d degraded", refused, without)
 	case failing > 0:
 		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:
-		r.State, r.Message = Warning, fmt.Sprintf("none refused, %d served without a part", without)
+		r.State, r.Message = Warning, fmt.Sprintf("0 rejected, %d degraded", without)
 	}
 	r.Evidence = fewEvidence(r.Evidence)
 	return r
 }
 
-// membersSeenRung tells members that this proxy alone finds unhealthy from those that all do.
+// proxyTargetsStage lists the targets that a proxy reports as unhealthy, and flags those that no
+// other proxy reports.
 func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
-	r := Rung{Name: "members", State: OK, Message: "it finds none unhealthy"}
+	r := Rung{Name: "members", State: OK, Message: "no unhealthy targets"}
 	others := slices.DeleteFunc(views(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.Out || !x.Reported })
 	all, alone := map[memberID]bool{}, map[memberID]bool{}
 	for _, namespace := range sortedNamespaces(v.Reports) {
@@ -186,26 +187,26 @@ func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
 			text := strings.TrimSpace(fmt.Sprintf("%s/%s %s: %s %s", namespace, m.Target, m.Address, m.Check, m.Message))
 			if len(others) > 0 && !slices.ContainsFunc(others, func(x *ack.Proxy) bool { return findsSick(o, x, id) }) {
 				alone[id] = true
-				text += "; no other proxy finds it so: look at the way from this proxy's host to it"
+				text += "; only this proxy reports a failure, so check its network path to the target"
 			}
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: text})
 		}
 	}
 	if len(all) > 0 {
-		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonMembersUnhealthy, fmt.Sprintf("it finds %d unhealthy, %d of them alone", len(all), len(alone))
+		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonMembersUnhealthy, fmt.Sprintf("%d unhealthy, %d of them only on this proxy", len(all), len(alone))
 	}
 	r.Evidence = fewEvidence(r.Evidence)
 	return r
 }
 
-// memberID names a target in reports.
+// targetID identifies a target by namespace, TargetGroup UID and target UID.
 type memberID struct{ namespace, group, target string }
 
 func idOf(g *v1alpha1.TargetGroup, i int) memberID {
 	return memberID{g.Namespace, string(g.UID), g.Spec.Targets[i].UID}
 }
 
-// findsSick: the proxy reports the member unhealthy, by a check that says something of its TargetGroup.
+// reportsUnhealthy reports whether the target fails its TargetGroup's health check on proxy v.
 func findsSick(o *Objects, v *ack.Proxy, id memberID) bool {
 	report := v.Reports[id.namespace]
 	return report != nil && slices.ContainsFunc(report.Members, func(m v1alpha1.ReportedMember) bool {
@@ -213,8 +214,8 @@ func findsSick(o *Objects, v *ack.Proxy, id memberID) bool {
 	})
 }
 
-// sick: what is reported says that the target itself is unhealthy, and not that one LoadBalancer's own check fails there, as that
-// of a Service does whose Pods are elsewhere.
+// failsGroupCheck reports whether m is a failure of the TargetGroup's health check. It ignores
+// per-LoadBalancer checks, which also fail on healthy Nodes that have no Pod of the Service.
 func sick(o *Objects, namespace string, m *v1alpha1.ReportedMember) bool {
 	if m.State != v1alpha1.ReportedUnhealthy {
 		return false
@@ -223,11 +224,11 @@ func sick(o *Objects, namespace string, m *v1alpha1.ReportedMember) bool {
 	return i < 0 || translate.OfTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
 }
 
-// releasesRung lists the addresses whose release waits for this proxy.
+// releasesStage lists the addresses whose release the proxy has not confirmed.
 func releasesRung(o *Objects, v *ack.Proxy) Rung {
-	r := Rung{Name: "releases", State: OK, Message: "no address waits for it"}
+	r := Rung{Name: "releases", State: OK, Message: "no pending address releases"}
 	if o.hidden("addresses") {
-		return Rung{Name: "releases", State: Skipped, Message: "Addresses are not visible to you"}
+		return Rung{Name: "releases", State: Skipped, Message: "no permission to list Addresses"}
 	}
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == v.Pool && len(releaseBlockers(o, a, v)) > 0 {
@@ -235,9 +236,9 @@ func releasesRung(o *Objects, v *ack.Proxy) Rung {
 		}
 	}
 	if n := len(r.Evidence); n > 0 {
-		r.State, r.Reason, r.Message = Warning, clusterv1.ReasonReleaseBlocked, fmt.Sprintf("%d addresses can't go to anybody else before it says that it serves them no more", n)
+		r.State, r.Reason, r.Message = Warning, clusterv1.ReasonReleaseBlocked, fmt.Sprintf("%d addresses cannot be reallocated until this proxy confirms their release", n)
 		if n == 1 {
-			r.Message = "1 address can't go to anybody else before it says that it serves it no more"
+			r.Message = "1 address cannot be reallocated until this proxy confirms its release"
 		}
 	}
 	r.Evidence = fewEvidence(r.Evidence)
@@ -253,19 +254,18 @@ func sortedNamespaces(reports map[string]*v1alpha1.ProxyReport) []string {
 	return out
 }
 
-// shownEvidence is how many findings of one kind are listed.
+// maxEvidence is the maximum number of findings listed per stage.
 const shownEvidence = 20
 
-// fewEvidence keeps the worst, and counts the rest.
+// truncateEvidence keeps the most severe findings and replaces the rest with a count.
 func fewEvidence(all []Evidence) []Evidence {
 	slices.SortStableFunc(all, func(a, b Evidence) int { return cmp.Compare(rank(a.State), rank(b.State)) })
 	if len(all) <= shownEvidence {
 		return all
 	}
-	return append(all[:shownEvidence:shownEvidence], Evidence{State: Warning, Text: fmt.Sprintf("%d more: kubectl get proxyreports -A has all", len(all)-shownEvidence)})
+	return append(all[:shownEvidence:shownEvidence], Evidence{State: Warning, Text: fmt.Sprintf("and %d more; see kubectl get proxyreports -A", len(all)-shownEvidence)})
 }
 
-// portName is the port that a proxy speaks of.
 func portName(f *v1alpha1.RefusedFrontend) string {
 	if f.Port == 0 {
 		return "all ports"

@@ -21,14 +21,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Hub reads the hub's objects. It may be used by one goroutine at a time.
+// Hub is a client for the hub cluster. It is not safe for concurrent use.
 type Hub struct {
 	client client.Client
 	config *rest.Config
 	clock  *clock
 }
 
-// NewHub returns a reader of the API server that cfg names.
+// NewHub returns a Hub that connects with cfg.
 func NewHub(cfg *rest.Config, scheme *runtime.Scheme) (*Hub, error) {
 	h := &Hub{clock: &clock{}}
 	cfg = rest.CopyConfig(cfg)
@@ -36,12 +36,13 @@ func NewHub(cfg *rest.Config, scheme *runtime.Scheme) (*Hub, error) {
 	h.config = cfg
 	var err error
 	if h.client, err = client.New(cfg, client.Options{Scheme: scheme}); err != nil {
-		return nil, fmt.Errorf("making a client of the hub: %w", err)
+		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
 	return h, nil
 }
 
-// clock is the hub's: what a person's machine thinks of the time says nothing of Leases.
+// clock estimates the hub's time from HTTP Date headers, so that a wrong local clock does not
+// distort Lease ages.
 type clock struct{ ahead atomic.Int64 }
 
 func (c *clock) now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
@@ -55,7 +56,7 @@ func (d *dated) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := d.next.RoundTrip(r)
 	if err == nil {
 		if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
-			// The header has whole seconds: within one, our own clock is as good.
+			// The header is truncated to seconds, so ignore small differences.
 			if ahead := time.Until(at); ahead > time.Second || ahead < -2*time.Second {
 				d.clock.ahead.Store(int64(ahead))
 			}
@@ -64,7 +65,8 @@ func (d *dated) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// list reads all objects of a kind into into, in pages. What may not be read is noted as hidden.
+// list reads all pages of a resource. If listing is forbidden, it records that in o and returns no
+// error.
 func list[T any, L client.ObjectList](ctx context.Context, h *Hub, o *Objects, resource string, page L, items func(L) []T, opts ...client.ListOption) ([]*T, error) {
 	var out []*T
 	opts = append(opts, client.Limit(1000))
@@ -79,7 +81,7 @@ func list[T any, L client.ObjectList](ctx context.Context, h *Hub, o *Objects, r
 		case err != nil:
 			return nil, fmt.Errorf("listing %s: %w", resource, err)
 		}
-		// Each page decodes into a new slice, so that pointers into the last one stay good.
+		// Each page is decoded into a new slice, so pointers into earlier pages stay valid.
 		got := items(page)
 		for i := range got {
 			out = append(out, &got[i])
@@ -93,8 +95,8 @@ func list[T any, L client.ObjectList](ctx context.Context, h *Hub, o *Objects, r
 
 func newOf[L client.ObjectList](l L) L { return l.DeepCopyObject().(L) }
 
-// fleet reads what all questions need: proxies first, their Leases, then reports,
-// so that a report is at least as new as the Proxy that speaks of it.
+// readCommon reads the objects that every command needs. It reads ProxyReports after Proxies, so
+// that each report is at least as recent as the Proxy status that refers to it.
 func (h *Hub) fleet(ctx context.Context, o *Objects, reports ...client.ListOption) error {
 	var err error
 	if o.Proxies, err = list(ctx, h, o, "proxies", &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items }); err != nil {
@@ -120,7 +122,7 @@ func (h *Hub) fleet(ctx context.Context, o *Objects, reports ...client.ListOptio
 	return err
 }
 
-// Everything reads what Summarize needs.
+// ReadAll reads the Fairlead objects in all namespaces.
 func (h *Hub) Everything(ctx context.Context) (*Objects, error) {
 	o := &Objects{}
 	if err := h.fleet(ctx, o); err != nil {
@@ -140,24 +142,25 @@ func (h *Hub) Everything(ctx context.Context) (*Objects, error) {
 	return o, nil
 }
 
-// namespaced reads LoadBalancers and TargetGroups.
+// readNamespaced reads LoadBalancers and TargetGroups. It fails if listing LoadBalancers is
+// forbidden.
 func (h *Hub) namespaced(ctx context.Context, o *Objects, opts ...client.ListOption) error {
-	// Without these there is nothing to tell.
 	var err error
 	if o.LoadBalancers, err = list(ctx, h, o, "loadbalancers", &clusterv1.LoadBalancerList{}, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }, opts...); err != nil {
 		return err
 	}
 	if o.hidden("loadbalancers") {
-		return errors.New("you may not list LoadBalancers there: use the hub operator's kubeconfig, or the tenant's with --hub-namespace")
+		return errors.New("no permission to list LoadBalancers; use a hub administrator's kubeconfig, or a tenant's with --hub-namespace")
 	}
 	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, opts...)
 	return err
 }
 
-// Namespace reads what an explanation of something in one namespace of the hub needs.
+// ReadNamespace reads the Fairlead objects in one namespace, plus the cluster-wide objects needed
+// to explain them.
 func (h *Hub) Namespace(ctx context.Context, namespace string) (*Objects, error) {
 	o := &Objects{}
-	// Reports of all namespaces where they may be read: they say who holds up an address.
+	// Try ProxyReports in all namespaces first, because any of them can block an address release.
 	if err := h.fleet(ctx, o); err != nil {
 		return nil, err
 	}
@@ -182,17 +185,18 @@ func (h *Hub) Namespace(ctx context.Context, namespace string) (*Objects, error)
 	return o, nil
 }
 
-// TenantNamespace returns the hub's namespace of a Tenant.
+// TenantNamespace returns a Tenant's namespace in the hub.
 func (h *Hub) TenantNamespace(ctx context.Context, name string) (string, error) {
 	t := &v1alpha1.Tenant{}
 	switch err := h.client.Get(ctx, types.NamespacedName{Name: name}, t); {
 	case err == nil:
 		return t.NamespaceName(), nil
 	case apierrors.IsForbidden(err):
-		// A tenant's own identity may not read Tenants; the name is the default.
+		// Tenant credentials cannot read Tenants. Assume the default namespace, which is the Tenant's
+		// name.
 		return name, nil
 	case apierrors.IsNotFound(err):
-		return "", fmt.Errorf("there is no Tenant %s: look for its name with kubectl get tenants", name)
+		return "", fmt.Errorf("there is no Tenant %s; list Tenants with kubectl get tenants", name)
 	default:
 		return "", fmt.Errorf("reading Tenant %s: %w", name, err)
 	}

@@ -25,22 +25,23 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// held is how many connections are held: enough that no node has none.
-const held = 30
+// connectionCount is large enough that every Node gets a connection.
+const connectionCount = 30
 
-// hold opens connections to the Service web through the first proxy, and returns what closes them.
+// openConnections connects to the Service "web" through the first proxy, and returns a function
+// that closes the connections.
 func (s *site) hold(t *testing.T, a netip.Addr) (let func()) {
 	t.Helper()
 	way := s.Proxies[0].Way(a, 8080)
 	var open []net.Conn
 	let = func() {
 		for _, c := range open {
-			_ = c.Close() // or again
+			_ = c.Close() // It may already be closed.
 		}
 	}
 	t.Cleanup(let)
-	poll.Eventually(t, soon, "connections that are answered", func(ctx context.Context) error {
-		for len(open) < held {
+	poll.Eventually(t, soon, "connections to reach a Pod", func(ctx context.Context) error {
+		for len(open) < connectionCount {
 			c, err := (&net.Dialer{}).DialContext(ctx, "tcp", way.Address.String())
 			if err != nil {
 				return err
@@ -55,7 +56,7 @@ func (s *site) hold(t *testing.T, a netip.Addr) (let func()) {
 	return let
 }
 
-// answered asks a Pod to hold the connection, and returns once it says that it does.
+// upgradeConnection asks the Pod to keep c open and waits for its response.
 func answered(c net.Conn) error {
 	if err := c.SetReadDeadline(time.Now().Add(soon / 6)); err != nil {
 		return err
@@ -70,10 +71,10 @@ func answered(c net.Conn) error {
 			return nil
 		}
 	}
-	return errors.Join(errors.New("nobody answered"), r.Err())
+	return errors.Join(errors.New("no response from a Pod"), r.Err())
 }
 
-// A Node drains while connections to it are open: a dry run changes nothing, the drain waits for them, ends with them, and is undone.
+// testDrainNode covers a dry run, a drain that waits for open connections, and an undo.
 func testDrainNode(t *testing.T, s *site) {
 	web := s.address(t, s.mine, "web")
 	node := s.mine.Nodes()[1].Name
@@ -95,14 +96,14 @@ func testDrainNode(t *testing.T, s *site) {
 		t.Errorf("%+v", l)
 	}
 	if marked() {
-		t.Fatal("a dry run has changed the Node")
+		t.Fatal("the dry run annotated the Node")
 	}
 	let := s.hold(t, web)
-	// Too short a time, while connections are open: it is said, and the drain goes on.
+	// The command times out while connections are open, but the drain continues.
 	if out, code := s.run(t, s.cluster("drain", "node", node, "--timeout", "5s")...); code != 1 || !marked() || !strings.Contains(out, "… Not drained yet") {
 		t.Fatalf("%d\n%s", code, out)
 	}
-	s.eventually(t, s.cluster("explain", "node", node), 1, "… edge-1 has ", " open connection", "edge-2 has let go of it", "--undo", "waiting at drain")
+	s.eventually(t, s.cluster("explain", "node", node), 1, "… edge-1 has ", " open connection", "edge-2 has finished draining", "--undo", "waiting at drain")
 	c := exec.CommandContext(t.Context(), s.plugin, s.cluster("drain", "node", node)...)
 	c.Stderr = os.Stderr
 	pipe, err := c.StdoutPipe()
@@ -118,16 +119,17 @@ func testDrainNode(t *testing.T, s *site) {
 			let()
 		}
 	}
-	if err := c.Wait(); err != nil || !strings.Contains(said, " open connection") || !strings.Contains(said, "✓ Drained: every proxy has let go.") {
+	if err := c.Wait(); err != nil || !strings.Contains(said, " open connection") || !strings.Contains(said, "✓ Drained: no proxy has open connections.") {
 		t.Fatalf("%v\n%s", err, said)
 	}
-	if out, code := s.run(t, s.cluster("drain", "node", node, "--undo")...); code != 0 || !strings.Contains(out, "Told to take connections again") || marked() {
+	if out, code := s.run(t, s.cluster("drain", "node", node, "--undo")...); code != 0 || !strings.Contains(out, "Drain canceled") || marked() {
 		t.Errorf("%d\n%s", code, out)
 	}
-	s.eventually(t, s.cluster("explain", "node", node), 0, "It gets new connections.")
+	s.eventually(t, s.cluster("explain", "node", node), 0, "Receiving new connections.")
 }
 
-// databases is a person's group and its LoadBalancer, of targets where my nodes are.
+// databases returns a user-managed TargetGroup and its LoadBalancer. The targets use the first
+// tenant's Node addresses.
 func (s *site) databases(names ...string) (group, balancer *unstructured.Unstructured) {
 	targets := []any{}
 	for i, n := range s.mine.Nodes() {
@@ -151,21 +153,22 @@ func (s *site) databases(names ...string) (group, balancer *unstructured.Unstruc
 	return group, balancer
 }
 
-// A target of a person's group drains, is applied again as it was, and can be taken out by whoever applies the group.
+// testDrainTarget checks that a drain survives reapplying the TargetGroup, and that a later apply
+// can still remove the target.
 func testDrainTarget(t *testing.T, s *site) {
 	group, balancer := s.databases("db-1", "db-2", "db-3")
 	if err := s.Hub.Apply(t.Context(), group, balancer); err != nil {
 		t.Fatal(err)
 	}
 	in := []string{"-n", s.mine.Name()}
-	s.eventually(t, append(s.hub("explain", "loadbalancer", "db"), in...), 0, "3 of 3 get connections")
+	s.eventually(t, append(s.hub("explain", "loadbalancer", "db"), in...), 0, "3 of 3 receive connections")
 	if out, code := s.run(t, append(s.hub("drain", "target", "databases", "db-2", "--dry-run"), in...)...); code != 0 || !strings.Contains(out, "33%") {
 		t.Errorf("%d\n%s", code, out)
 	}
 	if out, code := s.run(t, append(s.hub("drain", "target", "databases", "db-2"), in...)...); code != 0 || !strings.Contains(out, "✓ Drained") {
 		t.Fatalf("%d\n%s", code, out)
 	}
-	s.eventually(t, append(s.hub("explain", "loadbalancer", "db"), in...), 0, "2 of 3 get connections", "edge-1 has let go of it; edge-2 has let go of it")
+	s.eventually(t, append(s.hub("explain", "loadbalancer", "db"), in...), 0, "2 of 3 receive connections", "edge-1 has finished draining; edge-2 has finished draining")
 	state := func() (v1alpha1.TargetState, bool) {
 		g := &v1alpha1.TargetGroup{}
 		if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Namespace: s.mine.Name(), Name: "databases"}, g); err != nil {
@@ -182,27 +185,27 @@ func testDrainTarget(t *testing.T, s *site) {
 		t.Fatal(err)
 	}
 	if got, _ := state(); got != v1alpha1.TargetDraining {
-		t.Errorf("an apply of what was there before ended the drain: %s", got)
+		t.Errorf("state after reapplying the group = %s, want Draining", got)
 	}
 	if out, code := s.run(t, append(s.hub("drain", "target", "databases", "db-2", "--undo"), in...)...); code != 0 {
 		t.Errorf("%d\n%s", code, out)
 	}
 	if got, _ := state(); got != v1alpha1.TargetServing {
-		t.Errorf("undone, it is %s", got)
+		t.Errorf("state after undo = %s, want Serving", got)
 	}
 	if out, code := s.run(t, append(s.hub("drain", "target", "databases", "db-2", "--wait=false"), in...)...); code != 0 {
 		t.Errorf("%d\n%s", code, out)
 	}
 	group, _ = s.databases("db-1", "db-3")
 	if err := s.Hub.Apply(t.Context(), group); err != nil {
-		t.Errorf("a drained target can't be taken out by who applies the group: %v", err)
+		t.Errorf("applying the group without the drained target: %v", err)
 	}
 	if _, there := state(); there {
-		t.Error("a drained target stays though it is no longer applied")
+		t.Error("the drained target still exists after the group was applied without it")
 	}
 }
 
-// What leaves a LoadBalancer with nobody is refused, and changes nothing; with --force it is done.
+// testDrainRejected checks that draining all targets of a LoadBalancer requires --force.
 func testDrainRefused(t *testing.T, s *site) {
 	in := []string{"-n", s.mine.Name()}
 	drained := func() bool {
@@ -214,7 +217,7 @@ func testDrainRefused(t *testing.T, s *site) {
 	}
 	for _, dry := range [][]string{nil, {"--dry-run"}} {
 		args := append(append(s.hub("drain", "target", "databases"), in...), dry...)
-		if out, code := s.run(t, args...); code != 1 || !strings.Contains(out, "✗ Refused: no member would be left that gets new connections of LoadBalancer "+s.mine.Name()+"/db") || drained() {
+		if out, code := s.run(t, args...); code != 1 || !strings.Contains(out, "✗ Rejected: no healthy target would remain for LoadBalancer "+s.mine.Name()+"/db") || drained() {
 			t.Errorf("%v: %d\n%s", args, code, out)
 		}
 	}
@@ -226,25 +229,26 @@ func testDrainRefused(t *testing.T, s *site) {
 	}
 	for says, args := range map[string][]string{
 		"use fairlead drain node " + s.mine.Nodes()[0].Name:       {"drain", "target", "nodes-0", s.mine.Nodes()[0].Name},
-		"the group has no such target in spec.targets":            {"drain", "target", "databases", "db-9"},
+		"not found in spec.targets":                               {"drain", "target", "databases", "db-9"},
 		"namespace " + s.mine.Name() + " has no TargetGroup none": {"drain", "target", "none"},
 	} {
 		if out, code := s.run(t, append(s.hub(args...), in...)...); code != 2 || !strings.Contains(out, says) {
-			t.Errorf("%v: %d, it doesn't say %q:\n%s", args, code, says, out)
+			t.Errorf("%v: exit code %d, want 2 and output containing %q:\n%s", args, code, says, out)
 		}
 	}
 }
 
-// The agent is stopped: a drain says what it waits for, and whom to see to; started again, it goes on.
+// testDrainWithoutAgent checks that a drain reports a stopped agent and completes after it
+// restarts.
 func testDrainWithoutAgent(t *testing.T, s *site) {
 	if err := s.mine.Agent.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	node := s.mine.Nodes()[2].Name
-	if out, code := s.run(t, s.cluster("drain", "node", node, "--timeout", "5s")...); code != 1 || !strings.Contains(out, "the agent has yet to write to the hub that it drains") || !strings.Contains(out, "→ See to the tenant's agent") {
+	if out, code := s.run(t, s.cluster("drain", "node", node, "--timeout", "5s")...); code != 1 || !strings.Contains(out, "waiting for the agent to sync the drain to the hub") || !strings.Contains(out, "→ Check the tenant's agent") {
 		t.Errorf("%d\n%s", code, out)
 	}
-	if out, code := s.run(t, s.cluster("explain", "node", node)...); code != 1 || !strings.Contains(out, "the agent has yet to write that it is Draining") {
+	if out, code := s.run(t, s.cluster("explain", "node", node)...); code != 1 || !strings.Contains(out, "waiting for the agent to set the state to Draining") {
 		t.Errorf("%d\n%s", code, out)
 	}
 	if err := s.mine.Agent.Start(); err != nil {

@@ -31,36 +31,36 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// soon bounds what should take a moment; it is never a claim.
+// waitTimeout is a generous limit for polling, not a latency requirement.
 const soon = time.Minute
 
-// site is a real fleet, and the program as kubectl finds it.
+// testEnv is a running fleet with the CLI installed as a kubectl plugin.
 type site struct {
 	*fleet.Fleet
 	plugin, completion string
-	// mine is asked about; other is another tenant, with a Service that mine must not hear of.
+	// tenant is the tenant under test. It must never see the Service of other.
 	mine, other *fleet.Tenant
 }
 
-// secret is the name of the other tenant's Service.
+// privateService is the name of the other tenant's Service.
 const secret = "payroll"
 
-// The commands on a real fleet: hub, manager, two tenants with their agents, two proxies.
+// TestCommandsEndToEnd runs the CLI against a hub, a manager, two tenants and two proxies.
 func TestOnAFleet(t *testing.T) {
 	s := startSite(t)
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *site)
 	}{
-		{"check finds no trouble", testCheckWell},
-		{"explain finds all well", testExplainWell},
-		{"a tenant hears of nobody else", testTenantsView},
-		{"names are completed", testCompletion},
-		{"check finds a right that lacks", testCheckRights},
-		{"a node drains", testDrainNode},
-		{"a target drains", testDrainTarget},
-		{"a drain that leaves nobody is refused", testDrainRefused},
-		{"an agent that stands still is named", testDrainWithoutAgent},
+		{"check passes", testCheckWell},
+		{"explain reports healthy objects", testExplainWell},
+		{"tenants cannot see each other", testTenantsView},
+		{"shell completion", testCompletion},
+		{"check finds a missing permission", testCheckRights},
+		{"drain node", testDrainNode},
+		{"drain target", testDrainTarget},
+		{"draining all targets is rejected", testDrainRefused},
+		{"drain reports a stopped agent", testDrainWithoutAgent},
 		{"traffic failures are reported and cleared", testTrafficFailures},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, s) })
@@ -91,7 +91,7 @@ func startSite(t *testing.T) *site {
 	return s
 }
 
-// address waits until a Service has one.
+// address waits for a Service to get an address and returns it.
 func (s *site) address(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 	t.Helper()
 	var a netip.Addr
@@ -102,7 +102,7 @@ func (s *site) address(t *testing.T, tenant *fleet.Tenant, name string) netip.Ad
 	return a
 }
 
-// run runs the program, and returns what it printed and its exit code.
+// run runs the CLI and returns its combined output and exit code.
 func (s *site) run(t *testing.T, args ...string) (string, int) {
 	t.Helper()
 	return finish(t, exec.CommandContext(t.Context(), s.plugin, args...))
@@ -120,28 +120,28 @@ func finish(t *testing.T, c *exec.Cmd) (string, int) {
 	return out.String(), c.ProcessState.ExitCode()
 }
 
-// hub are the arguments of the hub's operator.
+// hubArgs appends the flag for the hub administrator's kubeconfig.
 func (s *site) hub(args ...string) []string { return append(args, "--kubeconfig", s.Hub.Kubeconfig()) }
 
-// cluster adds those that name my cluster.
+// tenantArgs is like hubArgs, but also appends the flags for the tenant under test.
 func (s *site) cluster(args ...string) []string {
 	return append(s.hub(args...), "--tenant", s.mine.Name(), "--tenant-kubeconfig", s.mine.Kubeconfig())
 }
 
-// eventually waits until the program ends with a code and says all of that.
+// eventually runs the CLI until it exits with code and prints all of the given strings.
 func (s *site) eventually(t *testing.T, args []string, code int, says ...string) {
 	t.Helper()
 	poll.Eventually(t, soon, strings.Join(args, " "), func(context.Context) error {
 		out, got := s.run(t, args...)
 		missing := slices.DeleteFunc(slices.Clone(says), func(x string) bool { return strings.Contains(out, x) })
 		if got != code || len(missing) > 0 {
-			return fmt.Errorf("exit code %d, want %d; it doesn't say %q in\n%s", got, code, missing, out)
+			return fmt.Errorf("exit code %d, want %d; missing %q in output:\n%s", got, code, missing, out)
 		}
 		return nil
 	})
 }
 
-// answer reads the program's JSON.
+// decodeOutput decodes the CLI's JSON output and rejects unknown fields.
 func answer[T any](t *testing.T, out string) T {
 	t.Helper()
 	var v T
@@ -154,12 +154,12 @@ func answer[T any](t *testing.T, out string) T {
 }
 
 func testCheckWell(t *testing.T, s *site) {
-	s.eventually(t, s.cluster("check"), 0, "No trouble; 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": its agent is at work", "it is bound to this cluster", "no fault found with 3 targets")
+	s.eventually(t, s.cluster("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
 	out, _ := s.run(t, s.cluster("check", "-o", "json")...)
 	r := answer[cli.Report](t, out)
 	lease := &coordinationv1.Lease{}
 	if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, lease); err != nil || lease.Annotations[v1alpha1.AnnotationVersion] == "" {
-		t.Errorf("the manager doesn't say its version: %v, %v", lease.Annotations, err)
+		t.Errorf("the manager's Lease has no version annotation: %v, %v", lease.Annotations, err)
 	}
 	areas := map[string]int{}
 	for _, c := range r.Checks {
@@ -171,22 +171,23 @@ func testCheckWell(t *testing.T, s *site) {
 	}
 	for _, area := range []string{"hub", "kinds", "roles", "versions", "manager", "proxies", "agents", "nodes", "tenant"} {
 		if areas[area] == 0 {
-			t.Errorf("nothing was looked at of %s", area)
+			t.Errorf("no checks in area %s", area)
 		}
 	}
-	// A person who may do nothing is told so, and isn't told that all is well.
+	// A user without permissions gets an error instead of a passing result.
 	nobody, err := s.Hub.UserKubeconfig("nobody")
 	kubetest.Must(t, err)
-	if out, code := s.run(t, "check", "--kubeconfig", nobody); code != 2 || !strings.Contains(out, "you may not list LoadBalancers") {
+	if out, code := s.run(t, "check", "--kubeconfig", nobody); code != 2 || !strings.Contains(out, "no permission to list LoadBalancers") {
 		t.Errorf("%d\n%s", code, out)
 	}
-	// The other tenant's cluster isn't the one that it is bound to.
+	// Passing the other tenant's kubeconfig causes a cluster UID mismatch.
 	args := append(s.hub("check"), "--tenant", s.mine.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
-	s.eventually(t, args, 1, "it is bound to cluster", "Give the kubeconfig of its own cluster", "Trouble: 1 of")
-	// My cluster lacks what an agent with --management needs; the hub has all of it, and is none that may have one.
-	s.eventually(t, s.cluster("check", "--management"), 1, "it isn't the hub", "Cluster, Machine: this cluster doesn", "ClusterRole fairlead-management-endpoints: it is missing", "clusterendpoints.cluster.x-k8s.io: it is missing", "config/rbac/management")
+	s.eventually(t, args, 1, "bound to cluster", "Check --tenant-kubeconfig", "\n1 of ", " checks failed.")
+	// --management fails for the tenant cluster, which lacks the CRDs and roles, and for the hub,
+	// which already runs a manager.
+	s.eventually(t, s.cluster("check", "--management"), 1, "separate from the hub", "Cluster, Machine: these Cluster API CRDs are not installed", "ClusterRole fairlead-management-endpoints: not found", "clusterendpoints.cluster.x-k8s.io: not found", "config/rbac/management")
 	args = append(s.hub("check"), "--management", "--tenant", s.mine.Name(), "--tenant-kubeconfig", s.Hub.Kubeconfig())
-	s.eventually(t, args, 1, "it is the hub itself", "leads: it renewed its Lease", "Run its agent without --management.")
+	s.eventually(t, args, 1, "this cluster is the hub", "is the leader (Lease renewed", "Run the agent without --management.")
 }
 
 func testExplainWell(t *testing.T, s *site) {
@@ -197,9 +198,9 @@ func testExplainWell(t *testing.T, s *site) {
 		says []string
 	}{
 		{s.cluster("explain", "service", "web"), "Service", []string{"Served."}},
-		{s.cluster("explain", "node", node), "Node", []string{"addresses " + s.mine.Nodes()[0].Address.String(), "Service default/web", "It gets new connections."}},
-		{s.hub("explain", "address", address), "Address", []string{"granted to " + s.mine.Name() + "/web-", "edge-2: live", "Served."}},
-		{s.hub("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "it follows this hub", "It serves what the hub says."}},
+		{s.cluster("explain", "node", node), "Node", []string{"addresses " + s.mine.Nodes()[0].Address.String(), "Service default/web", "Receiving new connections."}},
+		{s.hub("explain", "address", address), "Address", []string{"allocated to " + s.mine.Name() + "/web-", "edge-2: live", "Served."}},
+		{s.hub("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "synced with this hub", "Serving the current configuration."}},
 	} {
 		s.eventually(t, ask.args, 0, ask.says...)
 		for _, form := range []string{"json", "yaml"} {
@@ -220,7 +221,8 @@ func testExplainWell(t *testing.T, s *site) {
 	}
 }
 
-// A tenant asks with its own identity in the hub, of its own and of what another has.
+// testTenantIsolation checks that commands run with a tenant's credentials reveal nothing about
+// other tenants.
 func testTenantsView(t *testing.T, s *site) {
 	own, err := s.Hub.ServiceAccountKubeconfig(t.Context(), s.mine.Name(), v1alpha1.AgentServiceAccount)
 	kubetest.Must(t, err)
@@ -262,7 +264,7 @@ func testTenantsView(t *testing.T, s *site) {
 			if code != ask.code {
 				t.Errorf("%v: exit code %d\n%s", args, code, out)
 			}
-			// What the tenant typed itself may come back.
+			// The output may repeat names from the arguments.
 			told := out
 			for _, a := range args {
 				if a == secret || a == s.other.Name() {
@@ -270,7 +272,7 @@ func testTenantsView(t *testing.T, s *site) {
 				}
 			}
 			if strings.Contains(told, secret) || strings.Contains(told, s.other.Name()) {
-				t.Errorf("%v tells of another tenant:\n%s", args, out)
+				t.Errorf("%v reveals another tenant:\n%s", args, out)
 			}
 		}
 	}
@@ -289,25 +291,26 @@ func testCompletion(t *testing.T, s *site) {
 	} {
 		out, code := finish(t, exec.CommandContext(t.Context(), s.completion, args...))
 		if lines := strings.Split(out, "\n"); code != 0 || !slices.Contains(lines, want) || !slices.Contains(lines, ":4") {
-			t.Errorf("%v: %d, %q is not among\n%s", args, code, want, out)
+			t.Errorf("%v: exit code %d, want completion %q in:\n%s", args, code, want, out)
 		}
 	}
 }
 
-// A right is taken from the proxies, and check names it, with the way to give it back.
+// testCheckPermissions removes a rule from the proxy's ClusterRole and expects check to report it
+// with a fix.
 func testCheckRights(t *testing.T, s *site) {
 	role := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, role))
 	role.Rules = slices.DeleteFunc(role.Rules, func(r rbacv1.PolicyRule) bool { return slices.Contains(r.Resources, "namespaces") })
 	kubetest.Must(t, s.Hub.API.Update(t.Context(), role))
-	s.eventually(t, s.hub("check"), 1, "may not get namespaces kube-system", "→ kubectl apply -k config/rbac/hub", "ClusterRole fairlead-proxy: it is not as this version brings it")
+	s.eventually(t, s.hub("check"), 1, "lacks permission to get namespaces kube-system", "→ kubectl apply -k config/rbac/hub", "ClusterRole fairlead-proxy: differs from this version's manifest")
 	after := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, after))
 	if after.ResourceVersion != role.ResourceVersion {
-		t.Error("check has written a role")
+		t.Error("check modified the ClusterRole")
 	}
 	kubetest.Must(t, rbac.InstallHub(t.Context(), s.Hub.RESTConfig()))
-	s.eventually(t, s.hub("check"), 0, "No trouble; 1 warning")
+	s.eventually(t, s.hub("check"), 0, "Checks passed with 1 warning")
 }
 
 // testTrafficFailures uses the other tenant, whose Service has had no Pods since the start.

@@ -23,12 +23,12 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-var update = flag.Bool("update", false, "rewrite what the cases in testdata want")
+var update = flag.Bool("update", false, "update the golden files in testdata")
 
-// now is when all cases are asked.
+// now returns the fixed time of all golden tests.
 func now() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
-// story is a case: sections "-- name --", text before the first is its comment.
+// scenario is a txtar test case: a comment followed by sections that start with "-- name --".
 type story struct {
 	path     string
 	comment  string
@@ -57,7 +57,7 @@ func readStory(t *testing.T, path string) *story {
 	return s
 }
 
-// check compares with the section want, or with -update rewrites it.
+// check compares got with the "want" section, or rewrites that section with -update.
 func (s *story) check(t *testing.T, got string) {
 	t.Helper()
 	if s.sections["want"] == got {
@@ -96,8 +96,8 @@ func documents(t *testing.T, text string) []*unstructured.Unstructured {
 	return out
 }
 
-// objects are base.yaml's with the section change merged in: by kind, namespace and name; "delete: true" deletes. later are
-// sections that are merged in after that one.
+// objects loads base.yaml and applies the "change" section, then the sections in later, as merge
+// patches. Objects match by kind, namespace and name. "delete: true" removes an object.
 func (s *story) objects(t *testing.T, later ...string) *Objects {
 	t.Helper()
 	base, err := os.ReadFile("testdata/base.yaml")
@@ -129,7 +129,7 @@ func (s *story) objects(t *testing.T, later ...string) *Objects {
 			all = append(all, change)
 		}
 	}
-	o := &Objects{Now: now(), Hidden: strings.Fields(s.sections["hidden"])}
+	o := &Objects{Now: now(), Hidden: strings.Fields(s.sections["forbidden"])}
 	for _, u := range all {
 		switch u.GetKind() {
 		case "LoadBalancer":
@@ -196,19 +196,19 @@ func stories(t *testing.T, dir string, run func(*testing.T, *story)) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join("testdata", dir, "*.txtar"))
 	if err != nil || len(paths) == 0 {
-		t.Fatalf("no stories in %s: %v", dir, err)
+		t.Fatalf("no scenarios in %s: %v", dir, err)
 	}
 	for _, p := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(p), ".txtar"), func(t *testing.T) { run(t, readStory(t, p)) })
 	}
 }
 
-// Each story asks "service NAMESPACE NAME" or "node NAME" of namespace prod-eu, "loadbalancer NAMESPACE NAME",
-// "address ADDRESS" or "proxy NAME".
+// The "args" section is "service NAMESPACE NAME", "loadbalancer NAMESPACE NAME", "node NAME",
+// "address ADDRESS" or "proxy NAME". Services and Nodes belong to the Tenant prod-eu.
 func TestExplain(t *testing.T) {
 	stories(t, "explain", func(t *testing.T, s *story) {
 		o := s.objects(t)
-		ask := strings.Fields(s.sections["ask"])
+		ask := strings.Fields(s.sections["args"])
 		last := ask[len(ask)-1]
 		var e Explanation
 		switch ask[0] {
@@ -238,12 +238,13 @@ func TestExplain(t *testing.T) {
 	})
 }
 
-// Each story asks what a drain of "node NAME" or "target GROUP [NAME]" of namespace prod-eu would do, or with a section judge how far it is
-// after what that changes.
+// The "args" section is "node NAME" or "target GROUP [NAME]" in namespace prod-eu. If there is a
+// "progress" section, the test applies it after planning and prints the drain's progress instead of
+// the plan.
 func TestDrain(t *testing.T) {
 	stories(t, "drain", func(t *testing.T, s *story) {
 		o := s.objects(t)
-		ask := strings.Fields(s.sections["ask"])
+		ask := strings.Fields(s.sections["args"])
 		targets := Targets{Namespace: "prod-eu", Node: ask[1]}
 		if ask[0] == "target" {
 			targets = Targets{Namespace: "prod-eu", Group: ask[1], Target: strings.Join(ask[2:], " ")}
@@ -253,8 +254,8 @@ func TestDrain(t *testing.T) {
 		if err != nil {
 			fmt.Fprintln(&b, err)
 		} else {
-			if _, judge := s.sections["judge"]; judge {
-				d.Judge(s.objects(t, "judge"))
+			if _, ok := s.sections["progress"]; ok {
+				d.Judge(s.objects(t, "progress"))
 			} else {
 				d.Refuse()
 			}
@@ -266,7 +267,7 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// Each story diagnoses the hub. Section facts has what objects don't say.
+// The "facts" section sets the fields of Facts that do not come from objects.
 func TestCheck(t *testing.T) {
 	stories(t, "check", func(t *testing.T, s *story) {
 		f := &Facts{Objects: s.objects(t), Version: "v1", Server: Server{Version: "v1.37.0", Major: 1, Minor: 37}}
@@ -281,13 +282,13 @@ func TestCheck(t *testing.T) {
 		s.check(t, b.String())
 		for _, c := range r.Checks {
 			if c.State.bad() && c.Fix == "" {
-				t.Errorf("%s %s is %s, and nobody says what to do", c.Area, c.Object, c.State)
+				t.Errorf("%s %s is %s but has no suggested fix", c.Area, c.Object, c.State)
 			}
 		}
 	})
 }
 
-// checkExplanation holds what is true of each explanation.
+// checkExplanation checks the invariants of every explanation.
 func checkExplanation(t *testing.T, e Explanation) {
 	t.Helper()
 	fixes := 0
@@ -298,11 +299,11 @@ func checkExplanation(t *testing.T, e Explanation) {
 	}
 	switch first := e.First(); {
 	case (first == nil) != e.Served:
-		t.Errorf("served is %t, and the first rung that isn't is %v", e.Served, first)
+		t.Errorf("Served = %t, but the first failing stage is %v", e.Served, first)
 	case first == nil && fixes > 0, first != nil && fixes > 1:
-		t.Errorf("%d fixes", fixes)
+		t.Errorf("got %d fixes, want one only on the first failing stage", fixes)
 	case first != nil && first.State == Broken && first.Fix == "":
-		t.Errorf("rung %s is broken, and nobody says what to do", first.Name)
+		t.Errorf("stage %s is broken but has no suggested fix", first.Name)
 	}
 	for _, form := range []string{"json", "yaml"} {
 		var b bytes.Buffer

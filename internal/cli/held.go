@@ -12,12 +12,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// heldRung says what of l is served on only because nobody was seen to delete what it was made from; false: nothing is.
+// retainedStage warns if l or its targets are retained because their Service or Nodes disappeared
+// without an observed deletion. It returns false if nothing is retained.
 func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 	r := Rung{Name: "held", State: Warning}
 	if until, ok := heldUntil(l); ok {
 		r.Reason = service.ReasonServicesMissing
-		r.Message = fmt.Sprintf("its Service is missing and nobody was seen to delete it: it is served until %s. Create the Service again, or write an earlier time to the annotation %s of LoadBalancer %s/%s",
+		r.Message = fmt.Sprintf("the Service disappeared unexpectedly; its load balancer is retained until %s. Recreate the Service, or set an earlier time in the annotation %s on LoadBalancer %s/%s",
 			until, v1alpha1.AnnotationHeldUntil, l.Namespace, l.Name)
 	}
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
@@ -25,7 +26,7 @@ func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 		if !ok {
 			continue
 		}
-		text := fmt.Sprintf("most Nodes are missing and nobody was seen to delete them: they stay targets until %s. Bring them back, or write an earlier time to the annotation %s of TargetGroup %s/%s",
+		text := fmt.Sprintf("most Nodes disappeared unexpectedly; they are retained as targets until %s. Restore the Nodes, or set an earlier time in the annotation %s on TargetGroup %s/%s",
 			until, v1alpha1.AnnotationHeldUntil, g.Namespace, g.Name)
 		if r.Reason == "" {
 			r.Reason, r.Message = syncer.ReasonNodesMissing, text
@@ -36,7 +37,8 @@ func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 	return r, r.Reason != ""
 }
 
-// heldUntil is the time on an object that is held; what is no time holds nothing.
+// retainedUntil returns the retain-until annotation of o in UTC, or false if it is missing or
+// invalid.
 func heldUntil(o metav1.Object) (string, bool) {
 	until, err := time.Parse(time.RFC3339, o.GetAnnotations()[v1alpha1.AnnotationHeldUntil])
 	return until.UTC().Format(time.RFC3339), err == nil

@@ -25,28 +25,29 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// LeaveOptions say what of the managers' is taken off Machines and Nodes.
+// CleanupOptions configures Hub.Cleanup.
 type LeaveOptions struct {
-	// DryRun: nothing is written.
+	// DryRun reports the changes without applying them.
 	DryRun bool
-	// Force: though a manager leads, or that can't be told.
+	// Force skips the check for a running manager or agent.
 	Force bool
-	// Agent: it is a management cluster's whose hub is another one, so that an agent followed Machines. Finalizers of its LoadBalancers
-	// go with the last of what Machines carry.
+	// Agent cleans up after an agent that ran with --management instead of a manager. It also removes
+	// the LoadBalancers' finalizers once all Machines are clean.
 	Agent bool
-	// Paused: from those too that are paused, or move to another hub, or whose Cluster is or does.
+	// IncludePaused also cleans up Machines if they or their Cluster are paused or being moved.
 	Paused bool
 }
 
-// leaves is one Machine or Node that carries something.
+// cleanupItem is a Machine or Node that has Fairlead metadata.
 type leaves struct {
 	*unstructured.Unstructured
 	kind lifecycle.Kind
 	line *LeaveLine
 }
 
-// Leave takes off all Machines and Nodes what managers wrote there, and calls told with each as it is done. What fails at one is said of
-// that one, and the others go on; an error is that nothing could be asked.
+// Cleanup removes Fairlead's annotations and labels from all Machines and Nodes, and calls
+// onProgress after each. A failure to patch one object is recorded in the result and does not stop
+// the cleanup.
 func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (Leave, error) {
 	out := Leave{Machines: []LeaveLine{}}
 	if !o.Force {
@@ -59,7 +60,7 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 		}
 		if who != "" {
 			out.State, out.Message = LeaveRefused, who
-			out.Fix = fmt.Sprintf("Stop all %ss first: they would write it again. --force does it all the same.", o.by())
+			out.Fix = fmt.Sprintf("Stop all %ss first, or they revert the cleanup. Use --force to skip this check.", o.by())
 			if !o.DryRun {
 				return out, nil
 			}
@@ -67,14 +68,14 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 	}
 	kind, err := contract.Served(h.client.RESTMapper(), "Machine")
 	if err != nil {
-		return out, fmt.Errorf("looking for Machines: %w", err)
+		return out, fmt.Errorf("discovering the Machine API: %w", err)
 	}
 	found, unseen, err := h.allMarked(ctx, kind, o.Agent)
 	if err != nil {
 		return out, err
 	}
 	if kind.Empty() && len(found) == 0 && unseen == "" {
-		out.State, out.Message, out.Fix = LeaveDone, "this API server serves no Machines, and no Node carries anything, so that there is nothing to take off", ""
+		out.State, out.Message, out.Fix = LeaveDone, "nothing to clean up: the Machine CRD is not installed and no Node has Fairlead metadata", ""
 		return out, nil
 	}
 	stills := map[types.NamespacedName]string{}
@@ -105,12 +106,12 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 		told(*m.line)
 	}
 	switch {
-	case out.State == LeaveRefused: // a dry run says what there is, and that it would be refused
+	case out.State == LeaveRefused: // A dry run lists the objects but still reports the rejection.
 	case o.DryRun:
 		out.State = LeavePlanned
 	case len(left) > 0:
 		out.State, out.Message = LeaveLeft, diag.List(left, shownNames)
-		out.Fix = "Run it again once they are paused no longer, or with --paused; see to what else is said."
+		out.Fix = "Fix any errors and run the command again. For paused Machines, unpause them or use --paused."
 	default:
 		if err := h.lookAfter(ctx, kind, o, &out); err != nil || out.State != LeaveDone || !o.Agent {
 			return out, err
@@ -120,7 +121,7 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 	return out, nil
 }
 
-// by is who wrote it.
+// component returns the name of the component that wrote the metadata.
 func (o *LeaveOptions) by() string {
 	if o.Agent {
 		return "agent"
@@ -128,26 +129,26 @@ func (o *LeaveOptions) by() string {
 	return "manager"
 }
 
-// lookAfter looks once more: one that runs on would have written it again.
+// verifyCleanup lists the objects again to detect a running manager or agent that restored its
+// metadata.
 func (h *Hub) lookAfter(ctx context.Context, kind schema.GroupVersionKind, o LeaveOptions, out *Leave) error {
 	again, unseen, err := h.allMarked(ctx, kind, o.Agent)
 	if err != nil {
 		return err
 	}
 	by := o.by()
-	out.State, out.Message = LeaveDone, fmt.Sprintf("%s carry nothing of %s %s's any more", out.all(), article(by), by)
+	out.State, out.Message = LeaveDone, fmt.Sprintf("cleaned up %s", out.all())
 	if unseen != "" {
 		out.Message += "; " + unseen
 	}
 	if len(again) > 0 {
-		out.State, out.Message = LeaveLeft, fmt.Sprintf("%s carries it again: %s %s is at work", again[0].line, article(by), by)
-		out.Fix = fmt.Sprintf("Stop all %ss, and run it again.", by)
+		out.State, out.Message = LeaveLeft, fmt.Sprintf("the metadata on %s was restored, so %s %s is still running", again[0].line, article(by), by)
+		out.Fix = fmt.Sprintf("Stop all %ss and run the command again.", by)
 	}
 	return nil
 }
 
-// errHiddenLease: whoever asks may not look.
-var errHiddenLease = errors.New("a Lease is hidden")
+var errHiddenLease = errors.New("permission denied")
 
 func article(by string) string {
 	if by == "agent" {
@@ -156,14 +157,15 @@ func article(by string) string {
 	return "a"
 }
 
-// leads says which of the processes with a Lease leads; "": none does.
+// describeLeader describes the holder of the named Lease. It returns "" if the Lease is missing,
+// released or expired.
 func (h *Hub) leads(ctx context.Context, name string) (string, error) {
 	lease, by := &coordinationv1.Lease{}, strings.TrimPrefix(name, "fairlead-")
 	switch err := h.client.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, lease); {
 	case apierrors.IsNotFound(err):
 		return "", nil
 	case apierrors.IsForbidden(err):
-		return "", fmt.Errorf("%w: whether %s %s leads can't be told, for you may not read Lease %s/%s: use an operator's kubeconfig, or --force", errHiddenLease, article(by), by, v1alpha1.SystemNamespace, name)
+		return "", fmt.Errorf("%w: checking whether %s %s is running requires access to Lease %s/%s; use an administrator's kubeconfig or --force", errHiddenLease, article(by), by, v1alpha1.SystemNamespace, name)
 	case err != nil:
 		return "", fmt.Errorf("reading Lease %s/%s: %w", v1alpha1.SystemNamespace, name, err)
 	}
@@ -172,16 +174,16 @@ func (h *Hub) leads(ctx context.Context, name string) (string, error) {
 	if !renewed || ago > silence || lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity == "" {
 		return "", nil
 	}
-	return fmt.Sprintf("%s %s leads: it renewed its Lease %s ago", by, *lease.Spec.HolderIdentity, short(ago)), nil
+	return fmt.Sprintf("%s %s is the leader (Lease renewed %s ago)", by, *lease.Spec.HolderIdentity, short(ago)), nil
 }
 
-// allMarked are the Machines, of that kind, and, beside a manager, the Nodes that carry something. unseen says why that isn't known of
-// Nodes; "": it is.
+// listAllCleanupItems returns the Machines and, unless agent is true, the Nodes that have Fairlead
+// metadata. warning is set if listing Nodes is forbidden.
 func (h *Hub) allMarked(ctx context.Context, machine schema.GroupVersionKind, agent bool) (out []leaves, unseen string, err error) {
 	if !machine.Empty() {
 		var hidden bool
 		if out, hidden, err = h.marked(ctx, lifecycle.Machines, machine); err == nil && hidden {
-			err = errors.New("you may not list Machines of all namespaces: use the kubeconfig of Cluster API's operator")
+			err = errors.New("no permission to list Machines in all namespaces; use a cluster administrator's kubeconfig")
 		}
 	}
 	if err != nil || agent {
@@ -189,12 +191,13 @@ func (h *Hub) allMarked(ctx context.Context, machine schema.GroupVersionKind, ag
 	}
 	nodes, hidden, err := h.marked(ctx, lifecycle.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
 	if hidden {
-		unseen = "whether Nodes carry anything can't be told, for you may not list them"
+		unseen = "skipped Nodes: no permission to list them"
 	}
 	return append(out, nodes...), unseen, err
 }
 
-// marked are those of a kind that carry something of a manager's, sorted by namespace and name; hidden: they may not be listed.
+// listCleanupItems returns the objects of one kind that have Fairlead metadata, sorted by namespace
+// and name.
 func (h *Hub) marked(ctx context.Context, of lifecycle.Kind, kind schema.GroupVersionKind) (out []leaves, hidden bool, err error) {
 	page := &unstructured.UnstructuredList{}
 	page.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))
@@ -213,7 +216,8 @@ func (h *Hub) marked(ctx context.Context, of lifecycle.Kind, kind schema.GroupVe
 	return out, o.hidden(resource), nil
 }
 
-// written are the keys of what managers wrote to a Machine or Node, sorted.
+// managedKeys returns the sorted keys of the annotations and labels that Fairlead set on a Machine
+// or Node.
 func written(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 	had, keeps := m.GetAnnotations(), of.Strip(m.GetAnnotations())
 	var out []string
@@ -229,10 +233,11 @@ func written(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 	return out
 }
 
-// labelOf tells a label's key from an annotation's of the same name.
+// labelKeyPrefix distinguishes label keys from annotation keys in the output.
 const labelOf = "label "
 
-// labelled says that a Machine has the label that names its LoadBalancer from a manager, and from nobody else.
+// ownsNameLabel reports whether Fairlead is the only field manager of the Machine's LoadBalancer
+// name label.
 func labelled(m *unstructured.Unstructured) bool {
 	if _, has := m.GetLabels()[lifecycle.NameLabel]; !has {
 		return false
@@ -245,7 +250,7 @@ func labelled(m *unstructured.Unstructured) bool {
 			} `json:"f:metadata"`
 		}
 		if by.FieldsV1 == nil || json.Unmarshal(by.FieldsV1.GetRawBytes(), &fields) != nil {
-			continue // it tells nothing of labels
+			continue
 		}
 		if _, owns := fields.Metadata.Labels["f:"+lifecycle.NameLabel]; owns {
 			if by.Manager != kube.FieldManager {
@@ -257,7 +262,8 @@ func labelled(m *unstructured.Unstructured) bool {
 	return ours
 }
 
-// still says why a Machine is left as it is; "": it isn't. What was found of Clusters is remembered.
+// pauseReason returns a reason if a Machine or its Cluster is paused or being moved, and ""
+// otherwise. It stores the result for each Cluster in cache.
 func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[types.NamespacedName]string) (string, error) {
 	m := machines.Read(u)
 	if why := m.Still(); why != "" {
@@ -276,13 +282,14 @@ func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[ty
 	case contract.IsPaused(c):
 		why = "its Cluster is paused"
 	case contract.IsMoving(c):
-		why = "its Cluster moves to another hub"
+		why = "its Cluster is being moved to another hub"
 	}
 	of[key] = why
 	return why, nil
 }
 
-// takeOff writes one Machine or Node as it is without what managers wrote. One that is gone is no error.
+// removeMetadata removes Fairlead's annotations and labels from a Machine or Node. It ignores
+// NotFound errors.
 func (h *Hub) takeOff(ctx context.Context, m *leaves) error {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		next := m.DeepCopy()
@@ -299,7 +306,7 @@ func (h *Hub) takeOff(ctx context.Context, m *leaves) error {
 		return err
 	})
 	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("writing it: %w", err)
+		return fmt.Errorf("removing Fairlead metadata: %w", err)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func ofClusterAPI(kind, name string, annotations map[string]string) *unstructure
 	return u
 }
 
-// hookedBy has annotations with a hook and a state of the LoadBalancer api.
+// withHook adds the deletion hook and state annotations for the LoadBalancer "api".
 func hookedBy(annotations map[string]string) map[string]string {
 	return lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: lifecycle.Active, Hook: true}, "", false)
 }
@@ -77,22 +77,22 @@ func TestLeave(t *testing.T) {
 		objects []client.Object
 		options LeaveOptions
 		state   LeaveState
-		want    string // state of each Machine that carried something
+		want    string // the state of each Machine that had Fairlead metadata
 		says    string
 	}{
-		"nothing is there":         {nil, LeaveOptions{}, LeaveDone, "", "0 Machines"},
-		"what is clean":            {[]client.Object{prod, clean}, LeaveOptions{}, LeaveDone, "", "0 Machines"},
-		"all of it":                {[]client.Object{prod, clean, m1}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
-		"a Cluster that is gone":   {[]client.Object{m1}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
-		"a dry run":                {[]client.Object{prod, m1, m2}, LeaveOptions{DryRun: true}, LeavePlanned, "m1=Planned m2=Left", ""},
-		"a Machine is paused":      {[]client.Object{prod, m1, m2}, LeaveOptions{}, LeaveLeft, "m1=Done m2=Left", "clusters/m2: it is paused"},
-		"its Cluster is":           {[]client.Object{paused, m1}, LeaveOptions{}, LeaveLeft, "m1=Left", "its Cluster is paused"},
-		"paused ones, too":         {[]client.Object{paused, m1, m2}, LeaveOptions{Paused: true}, LeaveDone, "m1=Done m2=Done", "2 Machines"},
-		"a manager leads":          {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{}, LeaveRefused, "", "manager a leads"},
-		"a dry run while one does": {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{DryRun: true}, LeaveRefused, "m1=Planned", "manager a leads"},
-		"though one does":          {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{Force: true}, LeaveDone, "m1=Done", "1 Machine"},
-		"it has stopped":           {[]client.Object{prod, m1, leadership("", time.Second)}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
-		"it is silent":             {[]client.Object{prod, m1, leadership("a", time.Hour)}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
+		"no objects":                       {nil, LeaveOptions{}, LeaveDone, "", "0 Machines"},
+		"already clean":                    {[]client.Object{prod, clean}, LeaveOptions{}, LeaveDone, "", "0 Machines"},
+		"cleans up everything":             {[]client.Object{prod, clean, m1}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
+		"Cluster not found":                {[]client.Object{m1}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
+		"a dry run":                        {[]client.Object{prod, m1, m2}, LeaveOptions{DryRun: true}, LeavePlanned, "m1=Planned m2=Left", ""},
+		"a Machine is paused":              {[]client.Object{prod, m1, m2}, LeaveOptions{}, LeaveLeft, "m1=Done m2=Left", "clusters/m2: it is paused"},
+		"Cluster paused":                   {[]client.Object{paused, m1}, LeaveOptions{}, LeaveLeft, "m1=Left", "its Cluster is paused"},
+		"include paused":                   {[]client.Object{paused, m1, m2}, LeaveOptions{Paused: true}, LeaveDone, "m1=Done m2=Done", "2 Machines"},
+		"manager is running":               {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{}, LeaveRefused, "", "manager a leads"},
+		"dry run while manager is running": {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{DryRun: true}, LeaveRefused, "m1=Planned", "manager a leads"},
+		"force ignores the leader":         {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{Force: true}, LeaveDone, "m1=Done", "1 Machine"},
+		"Lease released":                   {[]client.Object{prod, m1, leadership("", time.Second)}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
+		"Lease expired":                    {[]client.Object{prod, m1, leadership("a", time.Hour)}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var objects []client.Object
@@ -113,17 +113,17 @@ func TestLeave(t *testing.T) {
 					t.Fatal(err)
 				}
 				if carries := len(written(lifecycle.Machines, have)) > 0; carries == (m.State == LeaveDone) {
-					t.Errorf("%s is %s and carries %v", m.Name, m.State, have.GetAnnotations())
+					t.Errorf("state of %s is %s, but its annotations are %v", m.Name, m.State, have.GetAnnotations())
 				}
 				if m.Name == "m1" && have.GetAnnotations()["example.com/x"] != "y" {
-					t.Errorf("%s lost what is somebody else's: %v", m.Name, have.GetAnnotations())
+					t.Errorf("%s lost an unrelated annotation: %v", m.Name, have.GetAnnotations())
 				}
 			}
 			if l.State != c.state || strings.Join(got, " ") != c.want || !strings.Contains(l.Message, c.says) || told != len(got) {
-				t.Errorf("%s %v, %q, told %d", l.State, got, l.Message, told)
+				t.Errorf("got %s %v %q with %d progress calls, want %s [%s] %q", l.State, got, l.Message, told, c.state, c.want, c.says)
 			}
 			if (l.State == LeaveRefused || l.State == LeaveLeft) != (l.Fix != "") {
-				t.Errorf("its fix is %q", l.Fix)
+				t.Errorf("Fix = %q, want it set only for a failed cleanup", l.Fix)
 			}
 			var text strings.Builder
 			if err := l.WriteText(&text); err != nil || !strings.Contains(text.String(), l.Message) {
@@ -133,15 +133,15 @@ func TestLeave(t *testing.T) {
 	}
 }
 
-// The label goes where a manager alone gave it.
+// The name label is removed only if Fairlead is its only field manager.
 func TestLabelOfAManager(t *testing.T) {
 	for name, c := range map[string]struct {
 		by    []string
 		label bool
 		want  bool
 	}{
-		"a manager": {[]string{kube.FieldManager}, true, true}, "a person": {[]string{"kubectl"}, true, false},
-		"both": {[]string{"capi-kubeadmcontrolplane", kube.FieldManager}, true, false}, "nobody knows": {nil, true, false}, "none": {nil, false, false},
+		"set by the manager": {[]string{kube.FieldManager}, true, true}, "set by a user": {[]string{"kubectl"}, true, false},
+		"both": {[]string{"capi-kubeadmcontrolplane", kube.FieldManager}, true, false}, "no field manager": {nil, true, false}, "none": {nil, false, false},
 	} {
 		m := ofClusterAPI("Machine", "m", nil)
 		if c.label {
@@ -158,6 +158,6 @@ func TestLabelOfAManager(t *testing.T) {
 	}
 	m := ofClusterAPI("Machine", "m", hookedBy(nil))
 	if got, want := written(lifecycle.Machines, m), slices.Sorted(maps.Keys(hookedBy(nil))); !slices.Equal(got, want) {
-		t.Errorf("%v, not %v", got, want)
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

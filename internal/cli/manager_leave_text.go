@@ -14,7 +14,7 @@ func (l *LeaveLine) String() string {
 	return fmt.Sprintf("Machine %s/%s", l.Namespace, l.Name)
 }
 
-// all counts what carried something.
+// summary returns a count such as "2 Machines and 1 Node".
 func (l *Leave) all() string {
 	nodes := 0
 	for i := range l.Machines {
@@ -33,29 +33,29 @@ func (l *LeaveLine) compare(o *LeaveLine) int {
 	return cmp.Or(cmp.Compare(l.Namespace, o.Namespace), cmp.Compare(l.Name, o.Name))
 }
 
-// WriteText prints what was taken off, or would be, for people.
+// WriteText prints the plan or result of a cleanup.
 func (l *Leave) WriteText(w io.Writer) error {
 	p := &printer{w: w}
 	var rows [][]string
 	for _, m := range l.Machines {
 		deleting := "-"
 		if m.Deleting {
-			deleting = "waits to be deleted"
+			deleting = "pending"
 		}
 		rows = append(rows, []string{m.Namespace, m.Name, string(m.State), deleting, strings.Join(m.Takes, ", ")})
 	}
-	p.table("NAMESPACE MACHINE STATE DELETION CARRIES", rows)
+	p.table("NAMESPACE NAME STATE DELETION KEYS", rows)
 	if len(rows) > 0 {
 		p.line("")
 	}
 	switch l.State {
 	case LeavePlanned:
-		p.line("Nothing was changed: this is what would be taken off %s.", l.all())
+		p.line("Dry run: would clean up %s.", l.all())
 	case LeaveRefused:
-		p.line("✗ Refused: %s.", l.Message)
+		p.line("✗ Rejected: %s.", l.Message)
 		p.line("  → %s", l.Fix)
 	case LeaveLeft:
-		p.line("✗ Not all of it: %s.", l.Message)
+		p.line("✗ Cleanup incomplete: %s.", l.Message)
 		p.line("  → %s", l.Fix)
 	case LeaveDone:
 		p.line("✓ Done: %s.", l.Message)

@@ -14,25 +14,27 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// shownMembers is how many members that nothing is amiss with are listed by name.
+// maxListedTargets is the maximum number of healthy targets that are listed by name.
 const shownMembers = 5
 
-// mayJudge: the reader sees what snapshotOf and judgeMembers need.
+// canEvaluateTargets reports whether the user can read all resources that snapshotOf and
+// evaluateTargets need.
 func (o *Objects) mayJudge() bool {
 	return !o.MayNot("loadbalancerclasses", "addresses", "tenants", "proxies", "leases", "proxyreports")
 }
 
-// membersRung says which members get l's connections. It builds what a proxy builds.
+// targetsStage reports which targets of l receive connections, using the same translation as the
+// proxies.
 func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: Skipped}
 	switch o.backendOf(l).Health {
 	case translate.HealthFromReadiness:
 		return readyRung(o, l)
 	case translate.HealthFromAnnotations:
-		r.Message = "whoever manages its load balancer says what becomes of them"
+		r.Message = "target health is reported by the external controller that manages this load balancer"
 		return r
 	case translate.HealthFromResource:
-		r.Message = "what becomes of each is in status.targets of " + o.describeBackend(l).Owner
+		r.Message = "for target health, see status.targets of " + o.describeBackend(l).Owner
 		return r
 	}
 	if !o.mayJudge() {
@@ -53,7 +55,7 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		return p.Object.Kind == lb.KindTargetGroup && unrelated[p.Object.Name]
 	})
 	if len(groupMembers(s))+len(s.Absent) == 0 {
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "no TargetGroup that the selector matches has a target"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
 		for _, p := range problems {
 			if p.Object.Kind == lb.KindTargetGroup || p.Reason == clusterv1.ReasonNoTargets {
 				r.Reason = p.Reason
@@ -69,17 +71,17 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 			usable++
 		}
 	}
-	r.State, r.Message = OK, fmt.Sprintf("%d of %d get connections, checked by %s", usable, len(judged), strings.Join(checks(s), ", "))
+	r.State, r.Message = OK, fmt.Sprintf("%d of %d receive connections, checked by %s", usable, len(judged), strings.Join(checks(s), ", "))
 	switch {
 	case usable == 0 && anyDraining(judged):
 		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
-		r.Message = "no member takes connections: each is unhealthy or draining"
+		r.Message = "all targets are unhealthy or draining"
 	case usable == 0 && failsOpen(s):
 		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
-		r.Message = "no member passes its check; all get connections all the same (failOpen)"
+		r.Message = "all targets fail their health check, but still receive connections because of failOpen"
 	case usable == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
-		r.Message = "no member passes its check"
+		r.Message = "all targets fail their health check"
 	case usable < len(judged):
 		r.State = Warning
 		if slices.ContainsFunc(judged, func(m judgedMember) bool { return m.state == Broken }) {
@@ -95,7 +97,8 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	return r
 }
 
-// groupsRung says what TargetGroups' own status says, for who may not see what proxies build from.
+// groupStatusStage reports target health from TargetGroup status. It is the fallback for users with
+// limited permissions.
 func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "members", State: OK}
 	if _, err := translate.Selector(l); err != nil {
@@ -112,28 +115,29 @@ func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(fmt.Sprintf("%s %s: %s", t.Name, t.State, t.Message)), Since: t.Since})
 		}
 	}
-	r.Message = fmt.Sprintf("%d of %d are active, by their TargetGroups' status", plain, all)
+	r.Message = fmt.Sprintf("%d of %d are active according to TargetGroup status", plain, all)
 	r.Evidence = append(r.Evidence, byPortEvidence(o, l)...)
 	switch {
 	case all == 0:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "no TargetGroup that the selector matches has a target"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
 	case plain == 0 && unknown == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
 	case plain == 0:
-		r.State, r.Message = Warning, fmt.Sprintf("%d of %d fail at the port of one Service at least, which may be another's: what the proxies' checks find is not visible to you", unknown, all)
+		r.State, r.Message = Warning, fmt.Sprintf("%d of %d fail the health check of this or another Service; no permission to read per-Service results", unknown, all)
 	case plain < all:
 		r.State = Warning
 	}
 	return r
 }
 
-// mayPass: a member of g that the status says is unhealthy may pass the check of a given LoadBalancer, for the status tells of all that
-// send there, and each has a port of its own.
+// mayBeHealthy reports whether a target with status unhealthy could still be healthy for some
+// LoadBalancers. The TCP fallback checks each LoadBalancer's port, and one failure sets the status.
 func mayPass(g *v1alpha1.TargetGroup, m *v1alpha1.MemberStatus) bool {
 	return g.CheckedByPort() != "" && m.State == stateUnhealthy
 }
 
-// byPortEvidence is why l's members are Nodes that are checked otherwise than by kube-proxy's health, where its own check doesn't say how.
+// tcpFallbackEvidence explains why the Nodes of l are checked over TCP instead of through
+// kube-proxy's health endpoint. It returns nil if they are not.
 func byPortEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	if l.Spec.HealthCheck != nil {
 		return nil
@@ -150,7 +154,8 @@ func problemText(p lb.Problem) string {
 	return fmt.Sprintf("%s %s, %s: %s: %s", p.Object.Kind, p.Object.Name, cmp.Or(p.Field, "spec"), p.Reason, p.Message)
 }
 
-// snapshotOf is what a proxy of l's class serves of l's namespace, had it nothing but l.
+// snapshotOf returns the configuration that a proxy would build for l alone, or nil if the class
+// does not use proxies.
 func snapshotOf(o *Objects, l *clusterv1.LoadBalancer) *lb.Snapshot {
 	_, class := o.classOf(l)
 	if class == nil || class.Spec.Proxy == nil {
@@ -217,7 +222,8 @@ func anyDraining(ms []judgedMember) bool {
 	return slices.ContainsFunc(ms, func(m judgedMember) bool { return strings.HasPrefix(m.text, "draining") })
 }
 
-// judgeMembers joins the group with what the live proxies report of it, by the checks that l uses.
+// evaluateTargets returns the state of each target in s, based on the live proxies' results for the
+// health checks of l.
 func judgeMembers(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []judgedMember {
 	_, class := o.classOf(l)
 	proxies := views(o, class.Spec.Proxy.Pool)
@@ -242,7 +248,7 @@ func judgeMembers(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []judge
 				case m.Draining && e.State == v1alpha1.ReportedDraining:
 					said = append(said, fmt.Sprintf("%s has %s", v.Name, count(int(e.OpenConnections), "open connection")))
 				case m.Draining && e.State == v1alpha1.ReportedGone:
-					said = append(said, v.Name+" has let go of it")
+					said = append(said, v.Name+" has finished draining")
 				case !m.Draining && e.State == v1alpha1.ReportedUnhealthy && slices.Contains(mine, e.Check):
 					j.state, j.text = Broken, "unhealthy"
 					said = append(said, strings.TrimSpace(fmt.Sprintf("%s %s %s", v.Name, e.Check, e.Message)))
@@ -263,9 +269,10 @@ func judgeMembers(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []judge
 	return out
 }
 
-// judgeNamed judges a target that is known by a name: what that stands for, each proxy finds out for itself.
+// evaluateDNSTarget returns the state of a target with a DNS name, which each proxy resolves
+// independently.
 func judgeNamed(proxies []*ack.Proxy, namespace string, a lb.Absent, checks []string) judgedMember {
-	j := judgedMember{id: memberID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active at the addresses that each proxy looks up"}
+	j := judgedMember{id: memberID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active (resolved by each proxy)"}
 	var said []string
 	for _, v := range proxies {
 		report := v.Reports[namespace]
@@ -284,7 +291,7 @@ func judgeNamed(proxies []*ack.Proxy, namespace string, a lb.Absent, checks []st
 	return j
 }
 
-// memberSince is since when a member isn't plainly active, by its TargetGroup's status.
+// inactiveSince returns the transition time in a target's status, or nil if the target is active.
 func memberSince(o *Objects, namespace string, m *lb.Member) *metav1.Time {
 	for _, g := range o.TargetGroups {
 		if g.Namespace != namespace || string(g.UID) != m.GroupUID {
@@ -299,7 +306,7 @@ func memberSince(o *Objects, namespace string, m *lb.Member) *metav1.Time {
 	return nil
 }
 
-// memberEvidence lists what is amiss first, and few of those with which nothing is.
+// targetEvidence lists all targets with problems, followed by up to maxListedTargets healthy ones.
 func memberEvidence(ms []judgedMember) []Evidence {
 	ms = slices.Clone(ms)
 	slices.SortStableFunc(ms, func(a, b judgedMember) int {

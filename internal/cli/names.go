@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// What can be completed.
+// Resources whose names Hub.Names can list for shell completion.
 const (
 	NamesOfTenants       = "tenants"
 	NamesOfServices      = "services"
@@ -19,12 +19,12 @@ const (
 	NamesOfAddresses     = "addresses"
 	NamesOfProxies       = "proxies"
 	NamesOfTargetGroups  = "targetgroups"
-	// NamesOfTargets is followed by the name of their TargetGroup, after a slash.
+	// NamesOfTargets is a prefix. Append the name of a TargetGroup.
 	NamesOfTargets = "targets/"
 )
 
-// Names lists candidates for completion, sorted: of one of the constants above. Services come as namespace/name. What the
-// reader may not list is empty.
+// Names returns sorted shell completion candidates for one of the NamesOf constants. Services have
+// the form namespace/name. The result is empty if listing is forbidden.
 func (h *Hub) Names(ctx context.Context, what, namespace string) ([]string, error) {
 	o := &Objects{}
 	var out []string

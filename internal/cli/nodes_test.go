@@ -16,12 +16,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// nodeNamed is a Node of which LoadBalancers say that.
+// nodeNamed returns a Node with the given load balancer status annotation.
 func nodeNamed(name, status string) *corev1.Node {
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{lifecycle.StatusAnnotation: status, "example.com/x": "y"}}}
 }
 
-// groupOfNodes is a TargetGroup that the manager made for LoadBalancer api of a namespace.
+// groupOfNodes returns a TargetGroup that is generated from Nodes for the LoadBalancer "api".
 func groupOfNodes(namespace string, names ...string) *v1alpha1.TargetGroup {
 	g := groupOfMachines("api", names...)
 	g.Namespace, g.UID, g.Labels[v1alpha1.LabelGeneratedFrom] = namespace, types.UID("uid-of-"+namespace), "Node"
@@ -37,7 +37,7 @@ func nodeOf(t *testing.T, h *Hub, name string) *corev1.Node {
 	return n
 }
 
-// A Node is annotated, and drains from LoadBalancers of all namespaces.
+// Draining a hub Node annotates it and waits for the LoadBalancers in all namespaces.
 func TestDrainOfNodes(t *testing.T) {
 	group := groupOfNodes("blue", "n1", "n2")
 	kube := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem}}
@@ -51,17 +51,17 @@ func TestDrainOfNodes(t *testing.T) {
 		t.Fatal(still, err)
 	}
 	if _, is := nodeOf(t, h, "n1").Annotations[clusterv1.DisabledAnnotation]; !is {
-		t.Error("it isn't annotated")
+		t.Error("n1 lacks the disabled annotation")
 	}
 	if _, is := nodeOf(t, h, "n2").Annotations[clusterv1.DisabledAnnotation]; is {
-		t.Error("another one is")
+		t.Error("n2 has the disabled annotation, want it only on n1")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Nanosecond)
 	defer cancel()
 	if err := d.Follow(ctx, h, one, time.Hour, func(*Drain) {}); err != nil {
 		t.Error(err)
 	}
-	// The manager says that it is out of one of them.
+	// Simulate the manager reporting progress in the Node's status annotation.
 	out := func(status string) *Objects {
 		n := nodeOf(t, h, "n1")
 		n.Annotations[lifecycle.StatusAnnotation] = status
@@ -84,7 +84,7 @@ func TestDrainOfNodes(t *testing.T) {
 		return o
 	}
 	d.Judge(out("blue/api=disabled,green/api=disabling"))
-	if d.State != DrainDraining || !strings.Contains(d.Message, "the manager has yet to say that it is out") {
+	if d.State != DrainDraining || !strings.Contains(d.Message, "waiting for the manager to confirm removal") {
 		t.Errorf("%s: %s", d.State, d.Message)
 	}
 	d.Judge(out("blue/api=disabled,green/api=disabled"))
@@ -95,29 +95,29 @@ func TestDrainOfNodes(t *testing.T) {
 		t.Fatal(still, err)
 	}
 	if _, is := nodeOf(t, h, "n1").Annotations[clusterv1.DisabledAnnotation]; is {
-		t.Error("undone, it is annotated still")
+		t.Error("n1 still has the disabled annotation after undo")
 	}
 	if _, err := plan(t, h, Targets{Namespace: "blue", Group: group.Name, Target: "n9"}); err == nil || !strings.Contains(err.Error(), "kubectl annotate node n9 ") {
-		t.Errorf("of one that it hasn't: %v", err)
+		t.Errorf("draining an unknown target: got %v, want a kubectl annotate hint", err)
 	}
 }
 
-// What LoadBalancers said of Nodes goes, where no Machine is served too; what others wrote stays.
+// The cleanup removes only Fairlead's annotations from Nodes, and works without the Machine CRD.
 func TestLeaveTakesItOffNodes(t *testing.T) {
-	h := drainHub(t, nil, nodeNamed("n1", "blue/api=active,green/api=active"), nodeNamed("n2", "somebody's own"))
+	h := drainHub(t, nil, nodeNamed("n1", "blue/api=active,green/api=active"), nodeNamed("n2", "unrelated value"))
 	l, err := h.Leave(t.Context(), LeaveOptions{}, func(LeaveLine) {})
-	if err != nil || l.State != LeaveDone || len(l.Machines) != 1 || l.Machines[0].String() != "Node n1" || !strings.Contains(l.Message, "0 Machines and 1 Node ") {
+	if err != nil || l.State != LeaveDone || len(l.Machines) != 1 || l.Machines[0].String() != "Node n1" || l.Message != "cleaned up 0 Machines and 1 Node" {
 		t.Fatalf("%+v, %v", l, err)
 	}
-	for name, want := range map[string]map[string]string{"n1": {"example.com/x": "y"}, "n2": nodeNamed("n2", "somebody's own").Annotations} {
+	for name, want := range map[string]map[string]string{"n1": {"example.com/x": "y"}, "n2": nodeNamed("n2", "unrelated value").Annotations} {
 		if got := nodeOf(t, h, name).Annotations; !maps.Equal(got, want) {
 			t.Errorf("%s has %v", name, got)
 		}
 	}
-	if l, err := h.Leave(t.Context(), LeaveOptions{}, func(LeaveLine) {}); err != nil || l.State != LeaveDone || !strings.Contains(l.Message, "nothing to take off") {
+	if l, err := h.Leave(t.Context(), LeaveOptions{}, func(LeaveLine) {}); err != nil || l.State != LeaveDone || !strings.Contains(l.Message, "nothing to clean up") {
 		t.Errorf("%+v, %v", l, err)
 	}
-	// An agent writes to no Node.
+	// Agents never annotate Nodes, so an agent cleanup skips them.
 	h = drainHub(t, served, client.Object(nodeNamed("n1", "blue/api=active")))
 	if l, err := h.Leave(t.Context(), LeaveOptions{Agent: true}, func(LeaveLine) {}); err != nil || len(l.Machines) != 0 {
 		t.Errorf("%+v, %v", l, err)

@@ -17,8 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Objects are what explanations and overviews look at: those of the hub that were
-// read, and where asked for, a tenant's Service or Node.
+// Objects holds the objects that a command read from the hub and, optionally, a tenant cluster.
 type Objects struct {
 	// Now is the hub's time.
 	Now           time.Time
@@ -31,40 +30,42 @@ type Objects struct {
 	Proxies       []*v1alpha1.Proxy
 	Reports       []*v1alpha1.ProxyReport
 	Leases        []*coordinationv1.Lease
-	// Services of a tenant cluster; nil: nobody looked.
+	// Services is nil if the tenant cluster was not queried.
 	Services []*corev1.Service
-	// Nodes of a tenant cluster, likewise.
+	// Nodes is nil if the tenant cluster was not queried.
 	Nodes []*corev1.Node
-	// Machines of the hub that targets stand for; nil: nobody looked. still says why those that were asked about may not be written now.
+	// Machines holds the Machines or hub Nodes that ReadMachines loaded. pauseReasons records why any
+	// of those to be drained are paused.
 	Machines []*unstructured.Unstructured
 	still    map[types.UID]string
-	// Events of the Service and the LoadBalancer that were asked about.
+	// Events holds the events of the Service and LoadBalancer being explained.
 	Events []*eventsv1.Event
-	// EventsHidden are the kinds, Service or LoadBalancer, whose events were asked for and may not be read.
+	// EventsForbidden lists the kinds (Service, LoadBalancer) whose events the user cannot list.
 	EventsHidden []string
-	// HubUID is the UID of the hub's namespace kube-system; empty: it was not read.
+	// HubUID is the UID of the hub's kube-system namespace, or empty if it was not read.
 	HubUID string
-	// Hidden are the resources that the reader may not read, such as proxies.
+	// Forbidden lists the resources that the user cannot list, such as "proxies".
 	Hidden []string
 }
 
 func (o *Objects) hidden(resource string) bool { return slices.Contains(o.Hidden, resource) }
 
-// MayNot says whether the reader may not read one of these resources.
+// AnyForbidden reports whether the user lacks permission to list any of the resources.
 func (o *Objects) MayNot(resources ...string) bool { return slices.ContainsFunc(resources, o.hidden) }
 
-// tenantOf is the Tenant that a namespace of the hub belongs to; nil: the hub operator's.
+// tenantOf returns the Tenant that owns a hub namespace, or nil.
 func (o *Objects) tenantOf(namespace string) *v1alpha1.Tenant {
 	return policy.TenantOf(namespace, slices.Values(o.Tenants))
 }
 
-// admission is what its Tenant's quota leaves out of a namespace, as far as its TargetGroups were read.
+// admission applies the Tenant's target quota to the loaded TargetGroups of a namespace.
 func (o *Objects) admission(namespace string) translate.Admission {
 	groups := slices.DeleteFunc(slices.Clone(o.TargetGroups), func(g *v1alpha1.TargetGroup) bool { return g.Namespace != namespace })
 	return translate.Admit(groups, o.tenantOf(namespace))
 }
 
-// classOf is the class that a LoadBalancer names, else its Tenant's default, else the hub's; with its name where it doesn't exist.
+// classOf returns the class of l, falling back to the Tenant's default and then the hub's. If the
+// class does not exist, it returns the name and nil.
 func (o *Objects) classOf(l *clusterv1.LoadBalancer) (string, *v1alpha1.LoadBalancerClass) {
 	name := l.Spec.ClassName
 	if name == "" {
@@ -87,7 +88,7 @@ func (o *Objects) lease(namespace, name string) *coordinationv1.Lease {
 	return nil
 }
 
-// renewed is how long ago a Lease was renewed; false: never, or there is none.
+// leaseAge returns the time since l was renewed, or false if l is nil or was never renewed.
 func (o *Objects) renewed(l *coordinationv1.Lease) (time.Duration, bool) {
 	if l == nil || l.Spec.RenewTime == nil {
 		return 0, false
@@ -95,7 +96,8 @@ func (o *Objects) renewed(l *coordinationv1.Lease) (time.Duration, bool) {
 	return max(o.Now.Sub(l.Spec.RenewTime.Time), 0), true
 }
 
-// condition is the one that speaks of the object's present generation; nil: there is none.
+// currentCondition returns the condition of the given type, or nil if it is missing or from another
+// generation.
 func condition(conditions []metav1.Condition, kind string, generation int64) *metav1.Condition {
 	if c := meta.FindStatusCondition(conditions, kind); c != nil && (c.ObservedGeneration == generation || c.ObservedGeneration == 0) {
 		return c

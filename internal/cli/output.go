@@ -7,62 +7,62 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The types in this file are what commands print with -o json and -o yaml, one a command. Scripts read them:
-// fields may be added, and none is renamed, removed or given another meaning.
+// The types in this file define the -o json and -o yaml output. Scripts depend on them, so do not
+// rename or remove fields or change their meaning.
 
-// State of a rung.
+// State is the outcome of a stage or check.
 type State string
 
 const (
-	// OK: nothing to do.
+	// OK means that no action is needed.
 	OK State = "ok"
-	// Warning: it serves, and something deserves a look.
+	// Warning means that traffic is served, but something needs attention.
 	Warning State = "warning"
-	// Waiting: it is on its way; somebody else's move.
+	// Waiting means that an operation is still in progress.
 	Waiting State = "waiting"
-	// Broken: it doesn't serve until somebody mends it.
+	// Broken means that a failure needs to be fixed.
 	Broken State = "broken"
-	// Skipped: not looked at, or not reached.
+	// Skipped means that the stage or check was not evaluated.
 	Skipped State = "skipped"
 )
 
-// Rung is one step between what was asked about and what it needs.
+// Stage is one step of an Explanation, such as address allocation.
 type Rung struct {
 	Name   string `json:"name"`
 	State  State  `json:"state"`
 	Reason string `json:"reason,omitempty"`
-	// Message says what is so; of a broken rung, why.
+	// Message describes the state or the cause of a failure.
 	Message string `json:"message,omitempty"`
-	// Evidence is what it was told by: which proxy, which check, which error.
+	// Evidence holds supporting details, such as the result on each proxy.
 	Evidence []Evidence `json:"evidence,omitempty"`
-	// Since the state is so, where that is known.
+	// Since is the time of the last state change, if known.
 	Since *metav1.Time `json:"since,omitempty"`
-	// Fix is what to do; only on the first rung that doesn't hold.
+	// Fix is the suggested remedy. It is set only on the first broken or waiting stage.
 	Fix string `json:"fix,omitempty"`
 }
 
-// Evidence is one finding below a rung.
+// Evidence is one finding that supports a stage's state.
 type Evidence struct {
 	State State        `json:"state"`
 	Text  string       `json:"text"`
 	Since *metav1.Time `json:"since,omitempty"`
 }
 
-// Explanation is why something is served, or isn't: what each `explain` prints.
+// Explanation is the output of the explain commands.
 type Explanation struct {
-	// Kind of what was asked about: Service, LoadBalancer, Node, Address or Proxy.
+	// Kind is Service, LoadBalancer, Node, Address or Proxy.
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
-	// Served: every rung that was looked at holds.
+	// Served is true if no stage is broken or waiting.
 	Served bool   `json:"served"`
 	Rungs  []Rung `json:"rungs"`
 	// Connections are the test connections of `explain service`.
 	Connections []Connection `json:"connections,omitempty"`
-	// Events are the last ones of the Service and the LoadBalancer, the oldest first, as far as they may be read.
+	// Events holds the latest events of the Service and LoadBalancer, oldest first.
 	Events []EventLine `json:"events,omitempty"`
-	// EventsHidden are those whose events may not be read, as kind namespace/name.
+	// EventsForbidden lists the objects whose events the user cannot read, as "Kind namespace/name".
 	EventsHidden []string `json:"eventsHidden,omitempty"`
-	// Now is the hub's time when it was asked.
+	// Now is the hub's time when the objects were read.
 	Now time.Time `json:"now"`
 }
 
@@ -78,37 +78,37 @@ type Connection struct {
 	Error string `json:"error,omitempty"`
 }
 
-// EventLine is one Kubernetes event of what was asked about.
+// EventLine summarizes a Kubernetes event.
 type EventLine struct {
-	// Kind and Name, as namespace/name, of what it is about: a Service of the tenant's cluster, or a LoadBalancer of the hub.
+	// Kind and Name (namespace/name) identify the Service or LoadBalancer that the event is about.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// State is ok or warning.
 	State   State  `json:"state"`
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
-	// Count of times that it happened, and when it last did.
+	// Count is the number of occurrences.
 	Count int32       `json:"count"`
 	Last  metav1.Time `json:"last"`
 }
 
-// Overview is the hub at a glance: what `status` prints.
+// Overview is the output of the status command.
 type Overview struct {
-	// Healthy: nothing among Problems is Broken or Waiting.
+	// Healthy is true if no problem is Broken or Waiting.
 	Healthy bool `json:"healthy"`
-	// Problems, the worst first.
+	// Problems is sorted with the most severe first.
 	Problems []Problem    `json:"problems"`
 	Tenants  []TenantLine `json:"tenants"`
 	Totals   Totals       `json:"loadBalancers"`
-	// Lines of the LoadBalancers, for the wide form.
+	// Lines lists the LoadBalancers for -o wide.
 	Lines   []LoadBalancerLine `json:"-"`
 	Pools   []PoolLine         `json:"pools"`
 	Proxies []ProxyLine        `json:"proxies"`
-	// Hidden are the resources that the reader may not read.
+	// Forbidden lists the resources that the user cannot list.
 	Hidden []string `json:"hidden,omitempty"`
 }
 
-// Problem is what somebody should see to.
+// Problem describes an object that needs attention.
 type Problem struct {
 	State   State        `json:"state"`
 	Object  string       `json:"object"`
@@ -121,13 +121,13 @@ type Problem struct {
 type Totals struct {
 	Total    int `json:"total"`
 	Ready    int `json:"ready"`
-	Degraded int `json:"degraded"` // among Ready
+	Degraded int `json:"degraded"` // included in Ready
 	Waiting  int `json:"waiting"`
 	NotReady int `json:"notReady"`
 	Deleting int `json:"deleting"`
 }
 
-// TenantLine is one Tenant.
+// TenantLine summarizes a Tenant.
 type TenantLine struct {
 	Name          string `json:"name"`
 	Namespace     string `json:"namespace"`
@@ -138,14 +138,14 @@ type TenantLine struct {
 	Members       string `json:"members"`
 }
 
-// LoadBalancerLine is one LoadBalancer, for -o wide.
+// LoadBalancerLine summarizes a LoadBalancer for -o wide.
 type LoadBalancerLine struct {
 	Namespace, Name, Origin string
 	State                   State
 	Address, Class, Reason  string
 }
 
-// PoolLine is one AddressPool.
+// PoolLine summarizes an AddressPool.
 type PoolLine struct {
 	Name      string `json:"name"`
 	Free      int64  `json:"free"`
@@ -153,7 +153,7 @@ type PoolLine struct {
 	Releasing int64  `json:"releasing"`
 }
 
-// ProxyLine is one Proxy.
+// ProxyLine summarizes a Proxy.
 type ProxyLine struct {
 	Name      string `json:"name"`
 	Pool      string `json:"pool"`
@@ -164,129 +164,129 @@ type ProxyLine struct {
 	Through   string `json:"through"`
 }
 
-// Report is what `check` found.
+// Report is the output of the check command.
 type Report struct {
-	// OK: nothing among Checks is Broken or Waiting.
+	// OK is true if no check is Broken or Waiting.
 	OK     bool    `json:"ok"`
 	Checks []Check `json:"checks"`
-	// Now is the hub's time when it was asked.
+	// Now is the hub's time when the objects were read.
 	Now time.Time `json:"now"`
 }
 
-// Check is one thing that was looked at.
+// Check is one result in a Report.
 type Check struct {
-	// Area is hub, kinds, roles, versions, manager, proxies, agents, nodes or tenant.
+	// Area is hub, crds, roles, versions, manager, proxies, agents, nodes, tenant or management.
 	Area string `json:"area"`
-	// Object that it is about, such as Proxy edge-1.
+	// Object names the checked object, such as "Proxy edge-1".
 	Object  string `json:"object"`
 	State   State  `json:"state"`
 	Message string `json:"message"`
-	// Fix is what to do; empty where nothing is amiss.
+	// Fix is the suggested remedy. It is empty if the check passed.
 	Fix   string       `json:"fix,omitempty"`
 	Since *metav1.Time `json:"since,omitempty"`
 }
 
-// Leave is what `manager leave` took off Machines, or would.
+// Cleanup is the output of the manager cleanup command.
 type Leave struct {
-	// State is Planned (a dry run), Refused, Done, or Left: a Machine or Node carries something still.
 	State LeaveState `json:"state"`
-	// Machines that carried something, and Nodes, which have no namespace.
+	// Machines lists the Machines and Nodes that had Fairlead metadata. Nodes have no namespace.
 	Machines []LeaveLine `json:"machines"`
-	// Message says why it was refused, or what is left.
+	// Message summarizes the result.
 	Message string `json:"message,omitempty"`
 	Fix     string `json:"fix,omitempty"`
 }
 
-// LeaveState is how far a leave has come, with all Machines or with one.
+// CleanupState is the outcome of a cleanup, overall or for one object.
 type LeaveState string
 
 const (
-	// LeavePlanned: a dry run; nothing was changed.
+	// CleanupPlanned is the result of a dry run.
 	LeavePlanned LeaveState = "Planned"
-	// LeaveRefused: a manager leads; nothing was changed.
-	LeaveRefused LeaveState = "Refused"
-	// LeaveLeft: something is carried still, because of what the message says.
+	// CleanupRejected means that nothing was changed because a manager or agent is running.
+	LeaveRefused LeaveState = "Rejected"
+	// CleanupIncomplete means that some metadata remains.
 	LeaveLeft LeaveState = "Left"
-	// LeaveDone: nothing is.
+	// CleanupDone means that all metadata was removed.
 	LeaveDone LeaveState = "Done"
 )
 
-// LeaveLine is a Machine that carries something of a manager's, or did.
+// CleanupLine is the cleanup result for one Machine or Node.
 type LeaveLine struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
-	// Deleting: its deletion may have waited for a hook.
+	// Deleting is true if the object has a deletion timestamp.
 	Deleting bool       `json:"deleting"`
 	State    LeaveState `json:"state"`
-	// Takes are the keys of annotations, and of the label after the word label.
+	// RemovedKeys lists the annotation and label keys to remove. Label keys have the prefix "label ".
 	Takes   []string `json:"takes"`
 	Message string   `json:"message,omitempty"`
 }
 
-// Drain is what `drain` did, or would do.
+// Drain is the output of the drain commands.
 type Drain struct {
-	Subject string `json:"subject"`
-	// State is Planned (a dry run), Refused, Draining, Drained, Unknown or Undone.
-	State DrainState `json:"state"`
-	// Groups that the targets stand in, as namespace/name.
+	Subject string     `json:"subject"`
+	State   DrainState `json:"state"`
+	// Groups lists the targets' TargetGroups as namespace/name.
 	Groups []string `json:"groups"`
-	// Targets are those that get no new connection.
+	// Targets lists the targets being drained.
 	Targets []DrainTarget `json:"targets"`
-	// LoadBalancers that send to them.
+	// LoadBalancers lists the LoadBalancers that use the targets.
 	LoadBalancers []DrainLine `json:"loadBalancers"`
-	// Message says why it was refused, or what is waited for.
+	// Message explains why the drain was rejected or has not finished.
 	Message string `json:"message,omitempty"`
 	Fix     string `json:"fix,omitempty"`
-	// marks are the targets as they were when this was planned.
+	// tracked identifies the targets that were selected when the drain was planned.
 	marks []mark
-	// madeFrom is the kind of the objects that they stand for; "": none. standing are those that nobody may write now, with why.
+	// sourceKind is the kind from which the targets are generated, if any. pausedMachines describes
+	// the Machines that cannot be drained now.
 	madeFrom rules.Kind
 	standing []string
 }
 
-// DrainState is how far a drain has come.
+// DrainState is the progress of a drain.
 type DrainState string
 
 const (
-	// DrainPlanned: a dry run; nothing was changed.
+	// DrainPlanned is the result of a dry run.
 	DrainPlanned DrainState = "Planned"
-	// DrainRefused: nothing was changed, because of what the message says.
-	DrainRefused DrainState = "Refused"
-	// DrainDraining: no new connection is meant for them; some proxy has not let go yet.
+	// DrainRejected means that a safety check failed and nothing was changed.
+	DrainRefused DrainState = "Rejected"
+	// DrainDraining means that at least one proxy has not finished draining.
 	DrainDraining DrainState = "Draining"
-	// DrainDrained: every proxy has let go; no connection is open.
+	// DrainDrained means that no proxy has open connections to the targets.
 	DrainDrained DrainState = "Drained"
-	// DrainUnknown: the hub has some of them no more, and nobody says whether connections to those are open.
+	// DrainUnknown means that a target was removed from the hub and may still have open connections.
 	DrainUnknown DrainState = "Unknown"
-	// DrainUndone: they get connections again.
+	// DrainUndone means that the drain was canceled with --undo.
 	DrainUndone DrainState = "Undone"
 )
 
-// DrainTarget is one target that drains.
+// DrainTarget is the drain status of one target.
 type DrainTarget struct {
 	Name    string `json:"name"`
 	Address string `json:"address,omitempty"`
-	// State by its TargetGroup: active, waiting, adding, unhealthy, draining or drained.
+	// State is active, waiting, adding, unhealthy, draining or drained.
 	State           string `json:"state"`
 	OpenConnections int64  `json:"openConnections"`
-	// Message is what the manager says of it, such as which proxies are waited for.
+	// Message comes from the TargetGroup's status. It may name the proxies that are still draining.
 	Message string       `json:"message,omitempty"`
 	Since   *metav1.Time `json:"since,omitempty"`
 }
 
-// DrainLine is a LoadBalancer of which new connections move to other members.
+// DrainLine describes the effect of a drain on one LoadBalancer.
 type DrainLine struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
-	// Origin is the Service that it was made from, as namespace/name; empty: none.
+	// Origin is the namespace/name of the LoadBalancer's Service, if it has one.
 	Origin string `json:"origin,omitempty"`
-	// Before and After count the members that get new connections.
+	// Before and After count the targets that receive new connections.
 	Before int `json:"before"`
 	After  int `json:"after"`
-	// MovesPercent is the share of new connections that go elsewhere then.
+	// ShiftedPercent is the share of new connections that move to other targets.
 	MovesPercent int `json:"movesPercent"`
-	// OpenFor is how long open connections may run on; empty: not visible to the reader. "0s": until they end.
+	// DrainTimeout is how long connections may stay open. It is "0s" if unlimited and empty if
+	// unknown.
 	OpenFor string `json:"openFor,omitempty"`
-	// doubt is why After can't be told; empty: it can.
+	// unknownReason is set if target health is unknown, which makes After unreliable.
 	doubt string
 }

@@ -17,7 +17,7 @@ import (
 func Summarize(o *Objects) Overview {
 	v := Overview{Hidden: slices.Clone(o.Hidden)}
 	if ev, dead := managerEvidence(o); dead {
-		v.add(Problem{State: Broken, Object: "manager", Message: ev.Text + ": start fairlead manager, or see to the one that hangs"})
+		v.add(Problem{State: Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
 	}
 	v.proxies(o)
 	v.pools(o)
@@ -33,7 +33,7 @@ func Summarize(o *Objects) Overview {
 
 func (v *Overview) add(p Problem) { v.Problems = append(v.Problems, p) }
 
-// addCondition adds a Problem if the condition is not as it should be.
+// addCondition adds a Problem if c exists and its status differs from want.
 func (v *Overview) addCondition(object string, c *metav1.Condition, want metav1.ConditionStatus, s State) {
 	if c != nil && c.Status != want {
 		v.add(Problem{State: s, Object: object, Reason: c.Reason, Message: c.Message, Since: &c.LastTransitionTime})
@@ -61,7 +61,7 @@ func (v *Overview) proxies(o *Objects) {
 		})
 	}
 	if live == 0 {
-		v.add(Problem{State: Broken, Object: "proxies", Reason: clusterv1.ReasonNoProxies, Message: "no proxy is live: nothing is served"})
+		v.add(Problem{State: Broken, Object: "proxies", Reason: clusterv1.ReasonNoProxies, Message: "no proxy is live; check that the proxies are running and can reach the hub"})
 	}
 }
 
@@ -72,7 +72,7 @@ func (v *Overview) pools(o *Objects) {
 		v.addCondition("AddressPool "+p.Name, c, metav1.ConditionTrue, Broken)
 		if c != nil && c.Status == metav1.ConditionTrue && p.Status.Free == 0 {
 			v.add(Problem{State: Warning, Object: "AddressPool " + p.Name, Reason: clusterv1.ReasonPoolExhausted,
-				Message: fmt.Sprintf("no address is free, %d are granted, %d are being released", p.Status.Granted, p.Status.Releasing)})
+				Message: fmt.Sprintf("no free addresses (%d allocated, %d being released)", p.Status.Granted, p.Status.Releasing)})
 		}
 	}
 	slices.SortFunc(v.Pools, func(a, b PoolLine) int { return cmp.Compare(a.Name, b.Name) })
@@ -101,7 +101,7 @@ func (v *Overview) loadBalancers(o *Objects) {
 		case ready == nil:
 			v.Totals.Waiting++
 			line.State, line.Reason = Waiting, clusterv1.ReasonPending
-			v.add(Problem{State: Waiting, Object: object, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not judged generation %d yet", l.Generation)})
+			v.add(Problem{State: Waiting, Object: object, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)})
 		case ready.Status != metav1.ConditionTrue && (ready.Reason == clusterv1.ReasonPending || ready.Reason == clusterv1.ReasonWaitingForProxies):
 			v.Totals.Waiting++
 			line.State, line.Reason = Waiting, ready.Reason
@@ -158,7 +158,7 @@ func (v *Overview) tenants(o *Objects) {
 			LoadBalancers: lbs[n], Addresses: addresses[n], Members: fmt.Sprintf("%d/%d", active[n], targets[n]),
 		})
 		if t.Spec.Suspend {
-			v.add(Problem{State: Warning, Object: object, Reason: clusterv1.ReasonSuspended, Message: "it is suspended: nothing of it is served"})
+			v.add(Problem{State: Warning, Object: object, Reason: clusterv1.ReasonSuspended, Message: "the Tenant is suspended, so its load balancers are not served"})
 			continue
 		}
 		v.addCondition(object, condition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation), metav1.ConditionTrue, Broken)
@@ -192,7 +192,7 @@ func (v *Overview) targetGroups(o *Objects) {
 	}
 }
 
-// slowRelease is how long a release may take until somebody should hear of it.
+// slowReleaseThreshold is how long an address release may take before status reports it.
 const slowRelease = silence
 
 func (v *Overview) addresses(o *Objects) {
@@ -201,7 +201,7 @@ func (v *Overview) addresses(o *Objects) {
 			continue
 		}
 		if who := against(o, a); who != "" {
-			v.add(Problem{State: Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "its release takes long" + who, Since: a.Spec.ReleasingSince})
+			v.add(Problem{State: Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "the release is delayed" + who, Since: a.Spec.ReleasingSince})
 		}
 	}
 }

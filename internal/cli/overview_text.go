@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// shownProblems is how many problems are printed one by one.
+// maxListedProblems is the maximum number of problems in the text output.
 const shownProblems = 30
 
-// Width is how much of an Overview is printed.
+// Width selects the level of detail in an Overview's text output.
 type Width int
 
 const (
-	// Narrow counts LoadBalancers.
+	// Narrow prints only the LoadBalancer totals.
 	Narrow Width = iota
-	// Wide lists each.
+	// Wide also lists each LoadBalancer.
 	Wide
 )
 
-// WriteText prints the overview for people: problems first. now is the hub's time.
+// WriteText prints the overview, starting with the problems. now is the hub's time.
 func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	p := &printer{w: w}
 	if len(v.Problems) == 0 {
@@ -29,7 +29,7 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	}
 	for i, x := range v.Problems {
 		if i == shownProblems {
-			p.line("  %d more: -o json has all", len(v.Problems)-i)
+			p.line("  and %d more; use -o json to list all", len(v.Problems)-i)
 			break
 		}
 		text := x.Message
@@ -62,12 +62,13 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	}
 	if len(v.Hidden) > 0 {
 		p.line("")
-		p.line("Not visible to you: %s", strings.Join(v.Hidden, ", "))
+		p.line("No permission to list: %s", strings.Join(v.Hidden, ", "))
 	}
 	return p.err
 }
 
-// table prints rows below a head, whose columns blanks separate; nothing without rows.
+// table prints rows under the space-separated column names in head. It prints nothing if there are
+// no rows.
 func (p *printer) table(head string, rows [][]string) {
 	if len(rows) == 0 {
 		return

@@ -6,7 +6,6 @@ import (
 	"time"
 )
 
-// What tenants write may hold what a terminal obeys: it is shown, not sent.
 func TestNothingThatATenantWritesReachesATerminalAsACommand(t *testing.T) {
 	const odd = "node-1\x1b[2J\x1b]0;title\a\u202eexe\r\n\u0085\u200b\x00 узел ☃"
 	reports := map[string]func(*strings.Builder) error{

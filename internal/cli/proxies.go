@@ -17,7 +17,8 @@ const (
 	silence      = ack.Silence
 )
 
-// views are the proxies of a pool, sorted by name, as the manager would see them.
+// proxyViews returns the acknowledgement state of the proxies in a pool, sorted by name. An empty
+// pool selects all proxies.
 func views(o *Objects, pool string) []*ack.Proxy {
 	var out []*ack.Proxy
 	for _, p := range o.Proxies {
@@ -45,7 +46,7 @@ func view(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 	return ack.NewProxy(p, observed)
 }
 
-// proxyState says in words how a proxy is; Broken: it can't serve.
+// proxyState returns a proxy's state, a description and, if known, the time of the last transition.
 func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
 	p, lease := o.Proxies[i], o.lease(v1alpha1.SystemNamespace, v.Name)
@@ -54,18 +55,18 @@ func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	case p.Spec.Fenced != nil:
 		return Skipped, fmt.Sprintf("fenced by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
 	case p.Status.Phase == v1alpha1.ProxyLeft:
-		return Skipped, "left", nil
+		return Skipped, "decommissioned", nil
 	case !renewed:
-		return Broken, "silent: it has never renewed a Lease", nil
+		return Broken, "unreachable: Lease never renewed", nil
 	case !v.Live:
-		return Broken, fmt.Sprintf("silent: it renewed its Lease %s ago", short(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
+		return Broken, fmt.Sprintf("unreachable: Lease last renewed %s ago", short(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
 	case frozen(p) != nil:
 		c := frozen(p)
 		return Warning, fmt.Sprintf("frozen in epoch %d: %s: %s", p.Status.Epoch, c.Reason, c.Message), &c.LastTransitionTime
 	case !v.Reported && leaving(p):
-		return Waiting, "leaving: it serves nothing new, and waits for what is open", nil
+		return Waiting, "decommissioning: draining open connections", nil
 	case !v.Reported:
-		return Waiting, "starting: it has applied nothing yet", nil
+		return Waiting, "starting: no configuration applied yet", nil
 	}
 	if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil && c.Status != metav1.ConditionTrue {
 		return Broken, c.Reason + ": " + c.Message, &c.LastTransitionTime
@@ -73,7 +74,8 @@ func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	return OK, fmt.Sprintf("live (Lease renewed %s ago)", short(ago)), nil
 }
 
-// frozen is the condition of a proxy whose hub is not the one that it was: it serves on what it had; nil: it is the one.
+// frozenCondition returns the HubChanged condition if it is true, and nil otherwise. After a hub
+// restore or replacement, a frozen proxy serves its last known configuration.
 func frozen(p *v1alpha1.Proxy) *metav1.Condition {
 	if c := condition(p.Status.Conditions, v1alpha1.ConditionHubChanged, 0); c != nil && c.Status == metav1.ConditionTrue {
 		return c
@@ -81,15 +83,14 @@ func frozen(p *v1alpha1.Proxy) *metav1.Condition {
 	return nil
 }
 
-// leaving: it was asked to leave, as its condition says (proxy.ReasonLeaving).
 func leaving(p *v1alpha1.Proxy) bool {
 	c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0)
 	return c != nil && c.Reason == "Leaving"
 }
 
-// programmedRung says which proxies serve l, as it stands.
+// programmedStage reports the Programmed condition of l and its current state on each proxy.
 func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "programmed", State: Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not judged generation %d yet", l.Generation)}
+	r := Rung{Name: "programmed", State: Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)}
 	c := condition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
 	if c != nil {
 		r.fromCondition(c, Broken)
@@ -97,7 +98,7 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 			r.State = Waiting
 		}
 	} else if ev, dead := managerEvidence(o); dead {
-		r.State, r.Evidence, r.Fix = Broken, []Evidence{ev}, "Start fairlead manager, or see to the one that hangs."
+		r.State, r.Evidence, r.Fix = Broken, []Evidence{ev}, "Check that the manager is running, and check its logs."
 	}
 	if r.State == OK {
 		r.Message = o.describeBackend(l).Programmed
@@ -114,7 +115,7 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		return r
 	}
 	if o.hidden("proxies") || o.hidden("loadbalancerclasses") || o.hidden("leases") {
-		r.Evidence = append(r.Evidence, Evidence{State: Skipped, Text: "proxies are not visible to you"})
+		r.Evidence = append(r.Evidence, Evidence{State: Skipped, Text: "no permission to read proxy status"})
 		return r
 	}
 	if class == nil || class.Spec.Proxy == nil {
@@ -133,18 +134,18 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	}
 	switch {
 	case r.State == OK && serving == 0:
-		// The condition is never taken back by a comparison; people want to know how it is now.
-		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonNoProxies, "it was served, but no proxy that serves it is live now", nil
+		// Programmed stays true when proxies fail later, so override it with their current state.
+		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonNoProxies, "the LoadBalancer was programmed, but no live proxy serves it now", nil
 	case r.State == OK && silent > 0:
 		r.State, r.Reason, r.Since = Warning, "", nil
-		r.Message = fmt.Sprintf("%s now, %d silent", onProxies(serving), silent)
+		r.Message = fmt.Sprintf("%s, %d unreachable", onProxies(serving), silent)
 	case r.State == OK:
 		r.Message = onProxies(serving)
 	}
 	return r
 }
 
-// portFix is what to do about the first port that isn't served; empty: nobody knows.
+// portFix returns the fix for the first port error that has a known fix, or "".
 func portFix(l *clusterv1.LoadBalancer) string {
 	for _, p := range l.Status.Ports {
 		if fix := Fix(p.Error); p.Error != "" && fix != "" {
@@ -156,12 +157,13 @@ func portFix(l *clusterv1.LoadBalancer) string {
 
 func onProxies(n int) string {
 	if n == 1 {
-		return "on one proxy"
+		return "on 1 proxy"
 	}
 	return fmt.Sprintf("on %d proxies", n)
 }
 
-// proxyEvidence says how one proxy stands to l. believed: the manager believes that every live proxy has applied it.
+// proxyEvidence reports the state of l on one proxy. programmed is true if the manager has
+// confirmed that all live proxies applied l.
 func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, believed bool) Evidence {
 	state, text, since := proxyState(o, v)
 	if state != OK {
@@ -170,21 +172,22 @@ func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, believed
 	if report := v.Reports[l.Namespace]; report != nil {
 		for _, f := range report.Refused {
 			if f.LoadBalancer == l.Name {
-				return Evidence{State: Broken, Text: fmt.Sprintf("%s: refuses %s: %s: %s", v.Name, portName(&f), f.Problem.Reason, f.Problem.Message)}
+				return Evidence{State: Broken, Text: fmt.Sprintf("%s: rejected %s: %s: %s", v.Name, portName(&f), f.Problem.Reason, f.Problem.Message)}
 			}
 		}
 	}
 	if believed {
-		return Evidence{State: OK, Text: v.Name + ": serves it, " + text}
+		return Evidence{State: OK, Text: v.Name + ": serving, " + text}
 	}
 	version, err := ack.ParseVersion(l.ResourceVersion)
 	if err == nil && v.Through[ack.LoadBalancers] >= version {
-		return Evidence{State: OK, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %d", v.Name, v.Through[ack.LoadBalancers], version)}
+		return Evidence{State: OK, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %d", v.Name, v.Through[ack.LoadBalancers], version)}
 	}
-	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: has applied version %d, the LoadBalancer stands at %s", v.Name, v.Through[ack.LoadBalancers], l.ResourceVersion)}
+	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %s", v.Name, v.Through[ack.LoadBalancers], l.ResourceVersion)}
 }
 
-// against says who holds up the release of an address; empty: nobody that is visible.
+// describeReleaseBlockers returns a message suffix that names the proxies blocking the release of
+// a, or "" if none are known.
 func against(o *Objects, a *v1alpha1.Address) string {
 	if o.hidden("proxies") || o.hidden("leases") {
 		return ""
@@ -192,7 +195,7 @@ func against(o *Objects, a *v1alpha1.Address) string {
 	waiting := releaseBlockers(o, a, views(o, a.Spec.ProxyPool)...)
 	for i := range waiting {
 		if waiting[i].Silent {
-			waiting[i].Why = "is silent"
+			waiting[i].Why = "is unreachable"
 		}
 	}
 	if len(waiting) == 0 {

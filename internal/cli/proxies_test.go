@@ -10,9 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A proxy that leaves is told from one that starts, though both serve nothing.
+// A decommissioning proxy and a starting proxy have the same phase but different descriptions.
 func TestAProxyThatLeaves(t *testing.T) {
-	for reason, says := range map[string]string{"Leaving": "leaving", "Starting": "starting"} {
+	for reason, says := range map[string]string{"Leaving": "decommissioning", "Starting": "starting"} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{
@@ -28,14 +28,14 @@ func TestAProxyThatLeaves(t *testing.T) {
 	}
 }
 
-// A frozen proxy serves on, and people hear why it doesn't follow the hub.
+// A frozen proxy keeps serving, so it is reported as a warning with the reason.
 func TestAProxyWhoseHubChanged(t *testing.T) {
-	for value, says := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "frozen in epoch 3: HubRestored: it was", metav1.ConditionFalse: "live"} {
+	for value, says := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "frozen in epoch 3: HubRestored: restored from backup", metav1.ConditionFalse: "live"} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{
 			Boot: "b", Phase: v1alpha1.ProxyServing, Epoch: 3,
-			Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: value, Reason: v1alpha1.ReasonHubRestored, Message: "it was"}},
+			Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: value, Reason: v1alpha1.ReasonHubRestored, Message: "restored from backup"}},
 		}}
 		o := &Objects{Now: now, Proxies: []*v1alpha1.Proxy{p}, Leases: []*coordinationv1.Lease{{
 			ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed},

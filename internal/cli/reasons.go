@@ -1,4 +1,4 @@
 package cli
 
-// Fix is what to do about a condition reason; empty: nobody has to do anything.
+// Fix returns the suggested remedy for a condition reason, or "" if there is none.
 func Fix(reason string) string { return reasonText(reason) }

@@ -2,20 +2,18 @@ package cli
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// Sign is one character for people.
+// Symbol returns the character that represents s in text output.
 func (s State) Sign() string {
 	return map[State]string{OK: "✓", Warning: "!", Waiting: "…", Broken: "✗", Skipped: "–"}[s]
 }
 
-// bad: it doesn't serve now.
 func (s State) bad() bool { return s == Broken || s == Waiting }
 
-// rank orders states, the worst first.
+// rank orders states by severity. Lower is more severe.
 func rank(s State) int {
 	return map[State]int{Broken: 0, Waiting: 1, Warning: 2, OK: 3, Skipped: 4}[s]
 }
 
-// worse is the worse of two.
 func worse(a, b State) State {
 	if rank(b) < rank(a) {
 		return b
@@ -23,7 +21,7 @@ func worse(a, b State) State {
 	return a
 }
 
-// conclude finds the first rung that doesn't serve, and leaves out what lies behind it.
+// conclude sets e.Served and keeps a suggested fix only on the first failing stage.
 func (e *Explanation) conclude() {
 	e.Served = true
 	for i := range e.Rungs {
@@ -42,7 +40,7 @@ func (e *Explanation) conclude() {
 	}
 }
 
-// First is the first rung that doesn't serve; nil: all do.
+// FirstFailure returns the first broken or waiting stage, or nil.
 func (e *Explanation) First() *Rung {
 	for i := range e.Rungs {
 		if e.Rungs[i].State.bad() {
@@ -52,7 +50,7 @@ func (e *Explanation) First() *Rung {
 	return nil
 }
 
-// fromCondition fills a rung from a condition that speaks of it.
+// fromCondition copies c into r. The state is OK if c is true, and failureState otherwise.
 func (r *Rung) fromCondition(c *metav1.Condition, bad State) {
 	r.Reason, r.Message = c.Reason, c.Message
 	if !c.LastTransitionTime.IsZero() {

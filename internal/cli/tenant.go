@@ -12,22 +12,22 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Tenant reads a tenant's cluster, and drains its Nodes. It may be used by one goroutine at a time.
+// Tenant is a client for a tenant cluster. It is not safe for concurrent use.
 type Tenant struct {
 	client client.Client
 	config *rest.Config
 }
 
-// NewTenant returns a reader of the API server that cfg names.
+// NewTenant returns a Tenant that connects with cfg.
 func NewTenant(cfg *rest.Config, scheme *runtime.Scheme) (*Tenant, error) {
 	c, err := client.New(cfg, client.Options{Scheme: scheme})
 	if err != nil {
-		return nil, fmt.Errorf("making a client of the tenant cluster: %w", err)
+		return nil, fmt.Errorf("creating tenant cluster client: %w", err)
 	}
 	return &Tenant{c, cfg}, nil
 }
 
-// ReadService adds a Service to o, if it is there, and its events.
+// ReadService adds a Service and its events to o. A missing Service is not an error.
 func (t *Tenant) ReadService(ctx context.Context, key types.NamespacedName, o *Objects) error {
 	s := &corev1.Service{}
 	o.Services = []*corev1.Service{}
@@ -39,7 +39,7 @@ func (t *Tenant) ReadService(ctx context.Context, key types.NamespacedName, o *O
 	return readEvents(ctx, t.client, kindService, key, o)
 }
 
-// ReadNode adds a Node to o, if it is there.
+// ReadNode adds a Node to o. A missing Node is not an error.
 func (t *Tenant) ReadNode(ctx context.Context, name string, o *Objects) error {
 	n := &corev1.Node{}
 	o.Nodes = []*corev1.Node{}

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
-// short is a duration as kubectl prints it.
+// formatDuration formats d like kubectl's AGE column.
 func short(d time.Duration) string { return duration.HumanDuration(d) }
 
 func count(n int, noun string) string {
@@ -26,7 +26,7 @@ func count(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Kinds that can be asked about.
+// Kinds that the explain command supports.
 const (
 	kindService      = "Service"
 	kindLoadBalancer = "LoadBalancer"
@@ -35,20 +35,20 @@ const (
 	kindProxy        = "Proxy"
 )
 
-// verdict is the last line of an explanation.
+// conclusion holds the last line of an explanation for each outcome.
 type verdict struct{ well, waiting, broken string }
 
 func verdictOf(kind string) verdict {
 	switch kind {
 	case kindNode:
-		return verdict{"It gets new connections", "It gets no new connection now", "It gets no new connection, or not all that it should"}
+		return verdict{"Receiving new connections", "Not receiving new connections", "Not receiving connections as expected"}
 	case kindProxy:
-		return verdict{"It serves what the hub says", "It doesn't serve what the hub says yet", "It doesn't serve what the hub says"}
+		return verdict{"Serving the current configuration", "Not serving the current configuration yet", "Not serving the current configuration"}
 	}
-	return verdict{"Served", "Not served yet", "Not served as wanted"}
+	return verdict{"Served", "Not served yet", "Not served correctly"}
 }
 
-// WriteText prints an explanation for people, one rung a line.
+// WriteText prints the explanation with one line per stage.
 func (e *Explanation) WriteText(w io.Writer) error {
 	p := &printer{w: w}
 	p.line("%s", e.Subject)
@@ -94,7 +94,7 @@ func (e *Explanation) since(s State, t *metav1.Time) string {
 	return fmt.Sprintf(" (for %s)", short(max(e.Now.Sub(t.Time), 0)))
 }
 
-// printer keeps the first error.
+// printer writes lines until a write fails, and records that error.
 type printer struct {
 	w   io.Writer
 	err error
@@ -106,7 +106,8 @@ func (p *printer) line(format string, args ...any) {
 	}
 }
 
-// plain shows what a terminal would obey, or would not show: much of what is printed was written by tenants.
+// escapeUnprintable escapes control and invisible characters, so that tenant-supplied text cannot
+// inject terminal escape sequences.
 func plain(s string) string {
 	var b strings.Builder
 	for _, r := range s {

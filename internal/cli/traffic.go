@@ -34,7 +34,7 @@ var errClosedEarly = errors.New("accepted, then closed without data")
 func withTrafficFailure(targets Rung, l *clusterv1.LoadBalancer) []Rung {
 	if targets.Reason == clusterv1.ReasonNoTargets && translate.ForService(l) {
 		targets.Message, targets.Fix, _ = strings.Cut(translate.NoTargets(l), ". ")
-		targets.Evidence = nil // It names objects that only the agent writes.
+		targets.Evidence = nil // The evidence names hub objects that the Service's owner cannot edit.
 	}
 	c := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
 	if c == nil || c.Status != metav1.ConditionTrue || !clusterv1.IsTrafficFailure(c.Reason) {

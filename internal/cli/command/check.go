@@ -13,21 +13,28 @@ func newCheckCommand() *cobra.Command {
 	o, management := tenantFlags{}, false
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Are all parts there, can they reach one another, and may they do what they must",
-		Long: `Looks, in this order, at the hub's version, the kinds and roles there against those of this program, what each identity may do,
-the versions that run, the manager, whether each proxy and each Tenant's agent reaches the hub, and whether proxies reach the
-nodes. What is amiss has its fix below. With --tenant and --tenant-kubeconfig it looks at that tenant's cluster as well; with --management
-at what the agent of a management cluster of Cluster API needs there besides.
+		Short: "Verify installation, connectivity and RBAC permissions",
+		Long: `Verify the installation and print a suggested fix for each problem. The checks cover:
+  - the hub's Kubernetes version, CRDs and RBAC permissions
+  - the versions of the manager, proxies and agents, and their connections to the hub
+  - the proxies' health checks of the Nodes
 
-It changes nothing: the API server is asked what an apply would change, and what an identity may do. What the reader may not ask is
-left out, and says so.
+With --tenant and --tenant-kubeconfig, also check that tenant's cluster. Add --management if it is a
+Cluster API management cluster.
+
+The command is read-only. Checks that you lack permission to run are reported as skipped.
 
 Exit codes:
-  0  no trouble; there may be warnings
-  1  trouble was found; what and the fix is printed
-  2  it could not be asked: a wrong flag, no connection, no permission`,
-		Example: `  fairlead check
+  0  the checks passed, possibly with warnings
+  1  at least one check failed
+  2  usage, connection or permission error`,
+		Example: `  # Check the hub
+  fairlead check
+
+  # Also check a tenant cluster
   fairlead check --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig
+
+  # List the failed checks
   fairlead check -o json | jq '.checks[] | select(.state == "broken")'`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -45,8 +52,8 @@ Exit codes:
 			return verdict(r.OK, o.print(cmd, r, r.WriteText))
 		},
 	}
-	o.add(c, "the Tenant whose cluster --tenant-kubeconfig is")
-	c.Flags().BoolVar(&management, "management", false, "that cluster's agent runs with --management: look at what it needs besides")
+	o.add(c, "name of the Tenant to check; requires --tenant-kubeconfig")
+	c.Flags().BoolVar(&management, "management", false, "also check the prerequisites of an agent that runs with --management")
 	return asks(c)
 }
 
@@ -56,10 +63,10 @@ func (o *tenantFlags) check(ctx context.Context, hub *cli.Hub, management bool) 
 		return cli.Report{}, err
 	}
 	if management && cluster == nil {
-		return cli.Report{}, errors.New("--management is about a tenant's cluster: give --tenant and --tenant-kubeconfig too")
+		return cli.Report{}, errors.New("--management requires --tenant and --tenant-kubeconfig")
 	}
 	if (cluster == nil) != (o.tenant == "") {
-		return cli.Report{}, errors.New("--tenant and --tenant-kubeconfig go together: give both, or none")
+		return cli.Report{}, errors.New("--tenant and --tenant-kubeconfig must be used together")
 	}
 	facts, err := hub.Check(ctx, version.String())
 	if err != nil {

@@ -10,27 +10,25 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// drainLook is the pause between two looks at how far a drain is.
 const drainLook = time.Second
 
 const drainLong = `
-With --dry-run it says which LoadBalancers send there, how many members each has left, what share of new connections moves, and for
-how long open connections may run on; nothing is changed. A drain that leaves a LoadBalancer without any member is refused, unless
---force is given.
+Use --dry-run to preview the effect on each LoadBalancer. A drain that would leave a LoadBalancer
+without healthy targets is rejected unless you use --force.
 
-It then waits until every proxy has let go, and prints what it waits for; --wait=false doesn't. Interrupted, or when --timeout is
-over, it ends, and the drain goes on. --undo has them take connections again.
+The command waits until no proxy has open connections to the targets. If it is interrupted or times
+out, the drain continues. Use --undo to send connections to the targets again.
 
 Exit codes:
-  0  drained, or told to with --wait=false; undone; a dry run that would not be refused
-  1  refused, not drained within --timeout, or the hub has the target no more, so that it can't be told
-  2  it could not be asked or done: a wrong flag or name, no connection, no permission`
+  0  the drain, undo or dry run succeeded, or the drain started with --wait=false
+  1  the drain was rejected or timed out, or a target was deleted before it finished
+  2  usage, connection or permission error`
 
 func newDrainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain",
-		Short: "Take a Node or a target out: no new connection, open ones may end",
-		Long:  "Has a Node or targets get no new connection, and waits until the open ones have ended.\n" + drainLong,
+		Short: "Drain connections from a Node or target",
+		Long:  "Stop sending new connections to a Node or target, and wait for open connections to close.\n" + drainLong,
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -38,7 +36,7 @@ func newDrainCommand() *cobra.Command {
 	return asks(c)
 }
 
-// drainFlags are those of both subcommands.
+// drainFlags holds the flags shared by drain node and drain target.
 type drainFlags struct {
 	tenantFlags
 	dryRun, force, undo, wait bool
@@ -46,12 +44,12 @@ type drainFlags struct {
 
 func (o *drainFlags) addDrain(c *cobra.Command) {
 	f := c.Flags()
-	f.BoolVar(&o.dryRun, "dry-run", false, "say what would move, and change nothing")
-	f.BoolVar(&o.force, "force", false, "drain although a LoadBalancer is left without a member")
-	f.BoolVar(&o.undo, "undo", false, "have them take connections again")
-	f.BoolVar(&o.wait, "wait", true, "wait until every proxy has let go")
+	f.BoolVar(&o.dryRun, "dry-run", false, "print the effect of the drain without changing anything")
+	f.BoolVar(&o.force, "force", false, "drain even if a LoadBalancer would have no healthy targets")
+	f.BoolVar(&o.undo, "undo", false, "cancel the drain and resume sending connections")
+	f.BoolVar(&o.wait, "wait", true, "wait until no proxy has open connections to the targets")
 	timeout := f.Lookup("timeout")
-	timeout.Usage = "how long to wait until it is drained"
+	timeout.Usage = "how long to wait for the drain to finish"
 	timeout.DefValue = "10m0s"
 	o.timeout = 10 * time.Minute
 }
@@ -61,10 +59,13 @@ func newDrainNodeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "node NAME",
 		Short: "Drain a tenant cluster's Node",
-		Long: `Puts the annotation loadbalancer.cluster.x-k8s.io/disabled on a Node of a tenant cluster. Its agent tells the hub, and no proxy sends
-a new connection there. Pods stay where they are: see kubectl drain for those.
+		Long: `Stop sending new connections to a Node in a tenant cluster by setting the annotation
+loadbalancer.cluster.x-k8s.io/disabled. This does not evict Pods; use "kubectl drain" for that.
 ` + drainLong,
-		Example: `  fairlead drain node node-2 --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig --dry-run
+		Example: `  # Preview the effect of draining node-2
+  fairlead drain node node-2 --tenant prod-eu --dry-run
+
+  # Drain node-2 and wait for its connections to close
   fairlead drain node node-2 --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -78,14 +79,14 @@ a new connection there. Pods stay where they are: see kubectl drain for those.
 					return cli.Targets{}, nil, err
 				}
 				if cluster == nil && !o.dryRun {
-					return cli.Targets{}, nil, errors.New("a Node is drained in its own cluster: give --tenant-kubeconfig, or --dry-run")
+					return cli.Targets{}, nil, errors.New("--tenant-kubeconfig is required to drain a Node, except with --dry-run")
 				}
 				t := cli.Targets{Namespace: namespace, Node: args[0]}
 				return t, func(ctx context.Context) (string, error) { return cluster.DrainNode(ctx, args[0], o.undo) }, nil
 			})
 		},
 	}
-	o.add(c, "the Tenant whose Node it is")
+	o.add(c, "name of the Tenant that owns the Node")
 	o.addDrain(c)
 	c.ValidArgsFunction = oneName(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfNodes) })
 	return asks(c)
@@ -95,13 +96,20 @@ func newDrainTargetCommand() *cobra.Command {
 	o := drainFlags{}
 	c := &cobra.Command{
 		Use:   "target TARGETGROUP [TARGET]",
-		Short: "Drain a target of a TargetGroup, or all of them",
-		Long: `Writes state Draining to a target in spec.targets of a TargetGroup of the hub; without TARGET, to all that are there. The targets of a
-group that an agent writes are Nodes: see drain node. All of those at once are drained by the annotation
-loadbalancer.cluster.x-k8s.io/disabled on the group. Those of a group that the manager makes are Machines of Cluster API, or
-Nodes of the hub, which are drained by that annotation on each of them, from all LoadBalancers that send there.
+		Short: "Drain one or all targets of a TargetGroup",
+		Long: `Drain a target of a TargetGroup in the hub, or all of its targets if TARGET is omitted.
+
+The change depends on who manages the TargetGroup:
+  - A user: the command sets the target's state to Draining in spec.targets.
+  - An agent: the command sets the annotation loadbalancer.cluster.x-k8s.io/disabled on the whole
+    group. To drain a single Node, use "fairlead drain node".
+  - The manager: the command sets that annotation on the target's Machine or hub Node, which drains
+    it from all LoadBalancers.
 ` + drainLong,
-		Example: `  fairlead drain target databases db-2 -n prod-eu --dry-run
+		Example: `  # Preview the effect of draining the target db-2
+  fairlead drain target databases db-2 -n prod-eu --dry-run
+
+  # Drain all targets, even if new connections will fail
   fairlead drain target databases -n prod-eu --force`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -129,10 +137,12 @@ Nodes of the hub, which are drained by that annotation on each of them, from all
 	return asks(c)
 }
 
-// run plans, writes and follows a drain. prepare says what is drained, and how it is told; what that returns drains it after an undo, too.
+// run plans a drain, starts it and waits for it. prepare returns the targets and a function that
+// starts or undoes the drain. After an undo, that function returns the reason why a target stays
+// drained, if any.
 func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.Hub) (cli.Targets, func(context.Context) (string, error), error)) error {
 	if o.undo && (o.dryRun || o.force) {
-		return ExitError{2, errors.New("--undo goes with neither --dry-run nor --force: leave one out")}
+		return ExitError{2, errors.New("--undo cannot be used with --dry-run or --force")}
 	}
 	hub, err := o.hub()
 	if err != nil {
@@ -161,7 +171,7 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 		if err != nil {
 			return ExitError{2, err}
 		}
-		d.State, d.Message = cli.DrainUndone, "Told to take connections again"
+		d.State, d.Message = cli.DrainUndone, "Drain canceled"
 		if still != "" {
 			d.Message += ", but " + still
 		}
@@ -173,7 +183,7 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 		if _, err := tell(ctx); err != nil {
 			return ExitError{2, err}
 		}
-		d.State, d.Message, d.Fix = cli.DrainDraining, "told to drain", ""
+		d.State, d.Message, d.Fix = cli.DrainDraining, "the drain was requested", ""
 		if o.wait {
 			if err := o.follow(ctx, cmd, hub, targets, &d); err != nil {
 				return ExitError{2, err}
@@ -184,7 +194,7 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 	return verdict(done, o.print(cmd, d, d.WriteText))
 }
 
-// follow prints a line whenever what is waited for changes, as text only.
+// waitForDrain waits for the drain to finish. With text output, it prints each change in progress.
 func (o *drainFlags) follow(ctx context.Context, cmd *cobra.Command, hub *cli.Hub, t cli.Targets, d *cli.Drain) error {
 	began := time.Now()
 	return d.Follow(ctx, hub, t, drainLook, func(d *cli.Drain) {

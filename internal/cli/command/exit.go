@@ -19,7 +19,8 @@ func (e ExitError) Error() string {
 
 func (e ExitError) Unwrap() error { return e.Err }
 
-// asks makes a command that asks the hub end with 2 where it could not be asked, so that 1 always means: asked, and not well.
+// withUsageExitCode makes flag and argument errors exit with code 2, so that code 1 always means an
+// unhealthy result.
 func asks(c *cobra.Command) *cobra.Command {
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return ExitError{2, err} })
 	if args := c.Args; args != nil {
@@ -35,6 +36,6 @@ func asks(c *cobra.Command) *cobra.Command {
 
 const exitCodes = `
 Exit codes:
-  0  all that was asked about is served
-  1  something is not served (yet); what and why is printed
-  2  it could not be asked: a wrong flag, no connection, no permission`
+  0  healthy, possibly with warnings
+  1  something is broken or not ready yet
+  2  usage, connection or permission error`

@@ -11,15 +11,15 @@ import (
 )
 
 const signs = `
-  ✓ it holds    ! it holds, and deserves a look    … on its way    ✗ broken    – not looked at, or not reached
+  ✓ ok    ! warning    … waiting    ✗ broken    – skipped
 `
 
 func newExplainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain",
-		Short: "Why a Service, LoadBalancer, Node, address or proxy serves, or does not, rung by rung, with the fix",
-		Long: `Prints one rung a line, each needing those before, with what it was told by, and the fix at the first that is broken. Each is asked
-with the rights of the kubeconfig given: a tenant is told of its own, and of nobody else's.
+		Short: "Diagnose a Service, LoadBalancer, Node, address or proxy",
+		Long: `Check each stage that an object needs to serve traffic, and suggest a fix for the first stage that
+fails. The output includes only the objects that your kubeconfig has permission to read.
 ` + signs + exitCodes,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -34,10 +34,14 @@ func newExplainServiceCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "service NAME",
 		Aliases: []string{"svc"},
-		Short:   "Explain a tenant cluster's Service",
-		Long: `Reads the hub, and with --tenant-kubeconfig the tenant cluster too, and prints what became of a Service:
+		Short:   "Diagnose a Service in a tenant cluster",
+		Long: `Check a Service's address allocation, proxies and targets, then try to connect to it.
+With --tenant-kubeconfig, also inspect the Service and its events in the tenant cluster.
 ` + signs + exitCodes,
-		Example: `  fairlead explain service web -n default --tenant prod-eu
+		Example: `  # Diagnose the Service default/web from the hub
+  fairlead explain service web -n default --tenant prod-eu
+
+  # Also inspect the tenant cluster, and print JSON
   fairlead explain service web --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig -o json`,
 		Args: cobra.ExactArgs(1),
 		RunE: explains(&o.hubFlags, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
@@ -51,12 +55,12 @@ func newExplainServiceCommand() *cobra.Command {
 			}
 			e := cli.ExplainService(objects, at, key)
 			if connect {
-				e.Connect(context.WithoutCancel(ctx), objects, at, key) // It has its own timeout.
+				e.Connect(context.WithoutCancel(ctx), objects, at, key) // Connect has its own timeout.
 			}
 			return e, nil
 		}),
 	}
-	o.add(c, "the Tenant whose Service it is")
+	o.add(c, "name of the Tenant that owns the Service")
 	c.Flags().BoolVar(&connect, "connect", connect, "also connect from this host to each address and TCP port of the Service")
 	c.Flags().StringVarP(&namespace, "namespace", "n", "default", "namespace of the Service in the tenant cluster")
 	c.ValidArgsFunction = oneName(func(cmd *cobra.Command) []string {
@@ -77,11 +81,16 @@ func newExplainLoadBalancerCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "loadbalancer NAME",
 		Aliases: []string{"lb"},
-		Short:   "Explain a LoadBalancer of the hub",
-		Long: `Prints the same rungs as explain service, for a LoadBalancer, whoever made it. Of one in a management cluster that isn't the hub it says
-what the agent wrote there, and with --hub-kubeconfig what the hub makes of it.
+		Short:   "Diagnose a LoadBalancer",
+		Long: `Check a LoadBalancer's address allocation, proxies and targets.
+
+In a management cluster that is separate from the hub, the command shows the status that the agent
+copied from the hub. Use --hub-kubeconfig to inspect the hub directly.
 ` + exitCodes,
-		Example: `  fairlead explain loadbalancer web-5f2c9x -n prod-eu
+		Example: `  # Diagnose a LoadBalancer in the hub
+  fairlead explain loadbalancer web-5f2c9x -n prod-eu
+
+  # Diagnose a LoadBalancer in a separate management cluster
   fairlead explain loadbalancer my-cluster-api -n clusters --kubeconfig management.kubeconfig --hub-kubeconfig hub.kubeconfig`,
 		Args: cobra.ExactArgs(1),
 		RunE: explains(&o, func(ctx context.Context, hub *cli.Hub, name string) (cli.Explanation, error) {
@@ -111,9 +120,9 @@ func newExplainNodeCommand() *cobra.Command {
 	o := tenantFlags{}
 	c := &cobra.Command{
 		Use:   "node NAME",
-		Short: "Explain whether a tenant cluster's Node gets connections",
-		Long: `Says whether a Node of a tenant cluster is a target, whether it drains and who still has connections open to it, which
-proxies find it unhealthy by which check, and which Services send to it. With --tenant-kubeconfig it looks at the Node itself, too.
+		Short: "Show whether a tenant cluster's Node receives connections",
+		Long: `Show whether a Node is a target, its drain progress and health check results, and the Services that
+use it. With --tenant-kubeconfig, also inspect the Node in the tenant cluster.
 ` + signs + exitCodes,
 		Example: `  fairlead explain node node-2 --tenant prod-eu
   fairlead explain node node-2 --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig`,
@@ -126,7 +135,7 @@ proxies find it unhealthy by which check, and which Services send to it. With --
 			return cli.ExplainNode(objects, at, name), nil
 		}),
 	}
-	o.add(c, "the Tenant whose Node it is")
+	o.add(c, "name of the Tenant that owns the Node")
 	c.ValidArgsFunction = oneName(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfNodes) })
 	return asks(c)
 }
@@ -137,9 +146,10 @@ func newExplainAddressCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "address ADDRESS",
 		Aliases: []string{"addr"},
-		Short:   "Explain who holds an address, who serves it, and what its release waits for",
-		Long: `Says which pool an address is of, who holds it, which proxies serve it, and who wants it and can't have it. ADDRESS is an
-IP address, or the name of an Address. A tenant gives --hub-namespace, and is told of its own LoadBalancers only.
+		Short:   "Show the allocation and status of an IP address",
+		Long: `Show the AddressPool of an address, the LoadBalancers that hold or request it, and the proxies that
+serve it. ADDRESS is an IP address or the name of an Address object. With tenant credentials, set
+--hub-namespace; the output then covers only that tenant's LoadBalancers.
 ` + signs + exitCodes,
 		Example: `  fairlead explain address 192.0.2.7
   fairlead explain address fd00::7 --hub-namespace prod-eu`,
@@ -161,7 +171,7 @@ IP address, or the name of an Address. A tenant gives --hub-namespace, and is to
 		}),
 	}
 	o.add(c, "json", "yaml")
-	c.Flags().StringVar(&namespace, "hub-namespace", "", "look at the LoadBalancers of this namespace of the hub only; for those who may not list all")
+	c.Flags().StringVar(&namespace, "hub-namespace", "", "read LoadBalancers only from this hub namespace; use if you cannot list all namespaces")
 	c.ValidArgsFunction = oneName(func(cmd *cobra.Command) []string { return o.candidates(cmd, cli.NamesOfAddresses, "") })
 	return asks(c)
 }
@@ -171,9 +181,9 @@ func newExplainProxyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "proxy NAME",
 		Aliases: []string{"px"},
-		Short:   "Explain whether a proxy serves what the hub says",
-		Long: `Says whether a proxy is live, follows this hub and has applied what it says, which ports it refuses, which members it alone
-finds unhealthy, and which addresses can't be released before it speaks.
+		Short:   "Show whether a proxy is live and up to date",
+		Long: `Show whether a proxy is live and has applied the hub's configuration. The output also lists rejected
+ports, unhealthy targets, and address releases that the proxy has not confirmed.
 ` + signs + exitCodes,
 		Example: "  fairlead explain proxy edge-1",
 		Args:    cobra.ExactArgs(1),
@@ -183,7 +193,7 @@ finds unhealthy, and which addresses can't be released before it speaks.
 				return cli.Explanation{}, err
 			}
 			if objects.MayNot("proxies", "leases", "proxyreports") {
-				return cli.Explanation{}, errors.New("you may not list Proxies, their Leases and ProxyReports: use the hub operator's kubeconfig")
+				return cli.Explanation{}, errors.New("no permission to list Proxies, Leases or ProxyReports; use a hub administrator's kubeconfig")
 			}
 			return cli.ExplainProxy(objects, name), nil
 		}),
@@ -193,7 +203,8 @@ finds unhealthy, and which addresses can't be released before it speaks.
 	return asks(c)
 }
 
-// explains makes a RunE that asks about one name, prints the answer, and ends by whether all is served.
+// runExplain returns a cobra RunE function that explains the named object, prints the result and
+// sets the exit code.
 func explains(o *hubFlags, ask func(context.Context, *cli.Hub, string) (cli.Explanation, error)) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		hub, err := o.hub()

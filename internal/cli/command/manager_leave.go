@@ -14,20 +14,23 @@ func NewManagerCleanup() *cobra.Command {
 	o, leave := hubFlags{}, cli.LeaveOptions{}
 	c := &cobra.Command{
 		Use:   "leave",
-		Short: "Take off Cluster API's Machines and the hub's Nodes what managers wrote, when those are gone for good",
-		Long: `A Machine behind a LoadBalancer is held by a hook, which a manager lifts. Where managers are gone for good nobody lifts it, and Machines
-that are deleted would wait for ever. This takes hooks, states and the labels that managers gave off all Machines of this API
-server, and states off its Nodes. What others wrote there stays, the annotation loadbalancer.cluster.x-k8s.io/disabled too. Nothing else is changed: what proxies
-serve they serve on, and a Machine that is deleted from now on is drained by nobody.
+		Short: "Remove the manager's hooks and annotations from Machines and Nodes",
+		Long: `Remove the manager's deletion hooks, status annotations and labels from all Cluster API Machines,
+and its status annotations from the hub's Nodes.
 
-Stop all managers first: one that runs writes it again. So it is refused while one leads, unless --force is given. A manager that runs without
---leader-elect has no Lease, and is noticed only if it has written again before this ends. Machines that are paused, or whose Cluster is, are
-left as they are without --paused. It may be run again at any time.
+Use this command after uninstalling the manager. Otherwise the hooks block Machine deletion forever.
+Other metadata is kept, including the annotation loadbalancer.cluster.x-k8s.io/disabled. Proxies
+keep serving, but Machines are no longer drained before deletion.
+
+Stop all managers first, or they revert the cleanup. The command fails while a manager holds the
+leader Lease, unless you use --force. It may not detect a manager that runs without leader election.
+Paused Machines and Machines of paused Clusters are skipped unless you use --paused.
+It is safe to run the command repeatedly.
 
 Exit codes:
-  0  no Machine or Node carries anything any more; or a dry run that would not be refused
-  1  refused, or something is left; what and the fix is printed
-  2  it could not be asked: a wrong flag, no connection, no permission`,
+  0  the cleanup or dry run succeeded
+  1  the cleanup was rejected or is incomplete
+  2  usage, connection or permission error`,
 		Example: `  fairlead manager leave --kubeconfig hub.kubeconfig --dry-run
   fairlead manager leave --kubeconfig hub.kubeconfig -o json | jq -r '.machines[] | select(.state == "Left") | .name'`,
 		Args:              cobra.NoArgs,
@@ -52,11 +55,11 @@ Exit codes:
 	}
 	o.add(c, "json", "yaml")
 	timeout := c.Flags().Lookup("timeout")
-	timeout.Usage, timeout.DefValue = "how long to go on at most", "10m0s"
+	timeout.Usage, timeout.DefValue = "how long to wait for the cleanup to finish", "10m0s"
 	o.timeout = 10 * time.Minute
 	f := c.Flags()
-	f.BoolVar(&leave.DryRun, "dry-run", false, "say what would be taken off, and change nothing")
-	f.BoolVar(&leave.Force, "force", false, "though a manager leads, or that can't be told")
-	f.BoolVar(&leave.Paused, "paused", false, "from Machines too that are paused or move to another hub, or whose Cluster is or does")
+	f.BoolVar(&leave.DryRun, "dry-run", false, "print what would be removed without changing anything")
+	f.BoolVar(&leave.Force, "force", false, "skip the check for a running manager")
+	f.BoolVar(&leave.Paused, "paused", false, "also clean up Machines if they or their Cluster are paused or being moved")
 	return asks(c)
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// elsewhereFlags say where the hub is of a management cluster that isn't it.
+// remoteHubFlags select the hub when --kubeconfig points to a separate management cluster.
 type elsewhereFlags struct {
 	kubeconfig, context, namespace string
 }
 
 func (o *elsewhereFlags) add(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.kubeconfig, "hub-kubeconfig", "", "kubeconfig of the hub, where the LoadBalancer is in a management cluster that isn't it, to look there as well")
-	f.StringVar(&o.context, "hub-context", "", "context of that kubeconfig")
-	f.StringVar(&o.namespace, "hub-namespace", "", "the management cluster's namespace in the hub (default: that context's)")
+	f.StringVar(&o.kubeconfig, "hub-kubeconfig", "", "path to the hub's kubeconfig, if --kubeconfig points to a separate management cluster")
+	f.StringVar(&o.context, "hub-context", "", "name of the context to use in --hub-kubeconfig")
+	f.StringVar(&o.namespace, "hub-namespace", "", "the management cluster's namespace in the hub (default: the namespace in --hub-kubeconfig)")
 }
 
-// read reads what the hub has of that cluster; nil: it was not asked for.
+// read returns the management cluster's objects in the hub, or nil if no hub was specified.
 func (o *elsewhereFlags) read(ctx context.Context) (*cli.Elsewhere, error) {
 	if o.kubeconfig == "" && o.context == "" {
 		if o.namespace != "" {
-			return nil, errors.New("--hub-namespace is of the hub: give --hub-kubeconfig too")
+			return nil, errors.New("--hub-namespace requires --hub-kubeconfig")
 		}
 		return nil, nil
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// asProgram has the test binary be the program, to see what it does under another name.
+// runAsCLIEnv is the environment variable that makes the test binary act as the CLI.
 const asProgram = "FAIRLEAD_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// linked runs the program under a name, as a link on the PATH does.
+// runAs runs the CLI through a symlink with the given name.
 func linked(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	self, err := os.Executable()
@@ -38,7 +38,6 @@ func linked(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// As kubectl-fairlead it calls itself what people type.
 func TestAsAPluginOfKubectl(t *testing.T) {
 	if out := linked(t, "kubectl-fairlead", "explain", "node", "--help"); !strings.Contains(out, "kubectl fairlead explain node NAME") {
 		t.Error(out)
@@ -48,16 +47,17 @@ func TestAsAPluginOfKubectl(t *testing.T) {
 	}
 }
 
-// kubectl runs kubectl_complete-fairlead with the words after "kubectl fairlead", and reads what cobra's completion prints.
+// kubectl runs kubectl_complete-fairlead with the arguments after "kubectl fairlead" and expects
+// cobra's completion format.
 func TestCompletionForKubectl(t *testing.T) {
 	out := linked(t, "kubectl_complete-fairlead", "explain", "")
 	for _, kind := range []string{"service", "loadbalancer", "node", "address", "proxy"} {
 		if !strings.Contains(out, "\n"+kind+"\t") && !strings.HasPrefix(out, kind+"\t") {
-			t.Errorf("%s is not among\n%s", kind, out)
+			t.Errorf("missing completion %s in:\n%s", kind, out)
 		}
 	}
 	if !strings.Contains(out, "\n:4\n") {
-		t.Errorf("files are completed as well:\n%s", out)
+		t.Errorf("file completion is not disabled:\n%s", out)
 	}
 	if out := linked(t, "kubectl_complete-fairlead", "status", "-o", ""); !strings.HasPrefix(out, "json\nyaml\nwide\n:4\n") {
 		t.Error(out)

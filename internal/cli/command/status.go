@@ -13,23 +13,23 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// hubFlags say which hub is asked, and how the answer is printed.
+// hubFlags holds the hub connection and output flags.
 type hubFlags struct {
 	kubeconfig, context, output string
 	timeout                     time.Duration
-	// outputs are the forms that --output may name.
+	// outputs lists the valid values of --output.
 	outputs []string
 }
 
 func (h *hubFlags) add(c *cobra.Command, outputs ...string) {
 	h.outputs = outputs
 	f := c.Flags()
-	f.StringVar(&h.kubeconfig, "kubeconfig", "", "kubeconfig of the hub (default: $KUBECONFIG, else ~/.kube/config)")
-	f.StringVar(&h.context, "context", "", "context of that kubeconfig")
-	f.StringVarP(&h.output, "output", "o", "", "how to print: "+strings.Join(outputs, " or ")+" (default: text)")
-	f.DurationVar(&h.timeout, "timeout", 30*time.Second, "how long to wait for answers")
+	f.StringVar(&h.kubeconfig, "kubeconfig", "", "path to the hub's kubeconfig (default: $KUBECONFIG or ~/.kube/config)")
+	f.StringVar(&h.context, "context", "", "name of the kubeconfig context to use")
+	f.StringVarP(&h.output, "output", "o", "", "output format: "+strings.Join(outputs, " or ")+" (default: text)")
+	f.DurationVar(&h.timeout, "timeout", 30*time.Second, "how long to wait for the API server")
 	if err := c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputs, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // no such flag
+		panic(err)
 	}
 }
 
@@ -38,7 +38,7 @@ func (h *hubFlags) hub() (*cli.Hub, error) {
 		return nil, fmt.Errorf("--output %q: must be one of %s", h.output, strings.Join(h.outputs, ", "))
 	}
 	if h.timeout <= 0 {
-		return nil, fmt.Errorf("--timeout %s: must be more than 0s", h.timeout)
+		return nil, fmt.Errorf("--timeout %s: must be greater than 0", h.timeout)
 	}
 	cfg, err := kubeclient.LoadConfig(h.kubeconfig, h.context, "cli")
 	if err != nil {
@@ -51,7 +51,7 @@ func (h *hubFlags) hub() (*cli.Hub, error) {
 	return cli.NewHub(cfg, scheme)
 }
 
-// verdict is how a command that asks ends.
+// exitStatus maps an error to exit code 2 and an unhealthy result to exit code 1.
 func verdict(served bool, err error) error {
 	switch {
 	case err != nil:
@@ -67,13 +67,19 @@ func newStatusCommand() *cobra.Command {
 	watch := time.Duration(0)
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "The hub at a glance, problems first",
-		Long: `Prints what is amiss in the hub, then its LoadBalancers by state, its tenants, address pools and proxies.
+		Short: "Show problems and a summary of the hub",
+		Long: `List the problems in the hub, then summarize its LoadBalancers, Tenants, AddressPools and proxies.
 
-A proxy counts as live if it renewed its Lease within 30 s, by its own clock and the hub's.
+A proxy is live if it renewed its Lease in the last 30 seconds. This assumes that the clocks of the
+proxy and the hub are synchronized.
 ` + exitCodes,
-		Example: `  fairlead status --context hub
+		Example: `  # Show the status of the hub
+  fairlead status --context hub
+
+  # List the broken objects
   fairlead status -o json | jq '.problems[] | select(.state == "broken")'
+
+  # Refresh every two seconds
   fairlead status --watch 2s`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -89,11 +95,10 @@ A proxy counts as live if it renewed its Lease within 30 s, by its own clock and
 		},
 	}
 	o.add(c, "json", "yaml", "wide")
-	c.Flags().DurationVar(&watch, "watch", 0, "print it again each time this has passed, until interrupted; 0: once")
+	c.Flags().DurationVar(&watch, "watch", 0, "refresh at this interval until interrupted; 0 prints the status once")
 	return asks(c)
 }
 
-// status asks and prints once.
 func (h *hubFlags) status(ctx context.Context, hub *cli.Hub, out io.Writer) (healthy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
@@ -122,8 +127,8 @@ func (h *hubFlags) watchStatus(ctx context.Context, hub *cli.Hub, out io.Writer,
 			return nil
 		}
 		if err != nil {
-			// The hub may be back at the next tick.
-			fmt.Fprintf(out, "can't ask the hub: %v\n", err)
+			// Keep watching, because the error may be temporary.
+			fmt.Fprintf(out, "failed to query the hub: %v\n", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// tenantFlags are those of commands about something in a tenant's cluster.
+// tenantFlags extends hubFlags with the flags that select a tenant and its cluster.
 type tenantFlags struct {
 	hubFlags
 	tenant, hubNamespace            string
@@ -22,23 +22,23 @@ func (o *tenantFlags) add(c *cobra.Command, whose string) {
 	o.hubFlags.add(c, "json", "yaml")
 	f := c.Flags()
 	f.StringVar(&o.tenant, "tenant", "", whose)
-	f.StringVar(&o.hubNamespace, "hub-namespace", "", "the Tenant's namespace in the hub, instead of --tenant; for those who may not read Tenants")
+	f.StringVar(&o.hubNamespace, "hub-namespace", "", "the Tenant's namespace in the hub; use instead of --tenant if you cannot read Tenants")
 	o.addCluster(c)
 	err := c.RegisterFlagCompletionFunc("tenant", func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return o.candidates(cmd, cli.NamesOfTenants, ""), cobra.ShellCompDirectiveNoFileComp
 	})
 	if err != nil {
-		panic(err) // no such flag
+		panic(err)
 	}
 }
 
 func (o *tenantFlags) addCluster(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.tenantKubeconfig, "tenant-kubeconfig", "", "kubeconfig of the tenant cluster, to look there as well")
-	f.StringVar(&o.tenantContext, "tenant-context", "", "context of that kubeconfig")
+	f.StringVar(&o.tenantKubeconfig, "tenant-kubeconfig", "", "path to the tenant cluster's kubeconfig")
+	f.StringVar(&o.tenantContext, "tenant-context", "", "name of the context to use in --tenant-kubeconfig")
 }
 
-// namespace is the Tenant's in the hub.
+// namespace returns the Tenant's namespace in the hub.
 func (o *tenantFlags) namespace(ctx context.Context, hub *cli.Hub) (string, error) {
 	switch {
 	case o.hubNamespace != "":
@@ -46,10 +46,10 @@ func (o *tenantFlags) namespace(ctx context.Context, hub *cli.Hub) (string, erro
 	case o.tenant != "":
 		return hub.TenantNamespace(ctx, o.tenant)
 	}
-	return "", errors.New("of which Tenant? give --tenant, or --hub-namespace")
+	return "", errors.New("either --tenant or --hub-namespace is required")
 }
 
-// cluster is the tenant's own; nil: it was not asked for.
+// cluster returns a client for the tenant cluster, or nil if none was specified.
 func (o *tenantFlags) cluster() (*cli.Tenant, error) {
 	if o.tenantKubeconfig == "" && o.tenantContext == "" {
 		return nil, nil
@@ -65,7 +65,8 @@ func (o *tenantFlags) cluster() (*cli.Tenant, error) {
 	return cli.NewTenant(cfg, scheme)
 }
 
-// read reads the Tenant's namespace of the hub, and returns its name; with look, where it was asked for, the tenant's cluster too.
+// read returns the objects in the Tenant's hub namespace and the name of that namespace. If a
+// tenant cluster was specified, it also calls readTenant.
 func (o *tenantFlags) read(ctx context.Context, hub *cli.Hub, look func(*cli.Tenant, *cli.Objects) error) (*cli.Objects, string, error) {
 	namespace, err := o.namespace(ctx, hub)
 	if err != nil {
@@ -85,7 +86,7 @@ func (o *tenantFlags) read(ctx context.Context, hub *cli.Hub, look func(*cli.Ten
 	return objects, namespace, err
 }
 
-// names are candidates from the Tenant's namespace of the hub; none if it can't be asked.
+// names returns completion candidates from the Tenant's hub namespace, or nil on error.
 func (o *tenantFlags) names(cmd *cobra.Command, what string) []string {
 	hub, err := o.hub()
 	if err != nil {
@@ -100,10 +101,10 @@ func (o *tenantFlags) names(cmd *cobra.Command, what string) []string {
 	return o.candidates(cmd, what, namespace)
 }
 
-// completionTimeout is how long a person who pressed Tab waits.
+// completionTimeout keeps shell completion responsive when the hub is slow.
 const completionTimeout = 2 * time.Second
 
-// candidates are names from the hub; none if it can't be asked.
+// candidates returns completion candidates from the hub, or nil on error.
 func (h *hubFlags) candidates(cmd *cobra.Command, what, namespace string) []string {
 	hub, err := h.hub()
 	if err != nil {
@@ -118,7 +119,7 @@ func (h *hubFlags) candidates(cmd *cobra.Command, what, namespace string) []stri
 	return names
 }
 
-// oneName completes the only argument.
+// completeFirstArg returns a completion function for a command with one argument.
 func oneName(names func(*cobra.Command) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
@@ -128,7 +129,7 @@ func oneName(names func(*cobra.Command) []string) cobra.CompletionFunc {
 	}
 }
 
-// print prints an answer as --output says.
+// print writes result in the format selected by --output.
 func (h *hubFlags) print(cmd *cobra.Command, answer any, text func(io.Writer) error) error {
 	if h.output == "" {
 		return text(cmd.OutOrStdout())

@@ -1,4 +1,4 @@
-# A hub where all is well: two proxies, one Tenant, one Service of it over two nodes. Cases change it.
+# A healthy hub with two proxies and one Tenant that has one Service and two Nodes. Scenarios patch it.
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
 metadata: {name: public, generation: 1}
