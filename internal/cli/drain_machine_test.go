@@ -151,7 +151,7 @@ func TestDrainOfMachinesThatCantBe(t *testing.T) {
 		"Cluster being moved": {ofClusterAPI("Cluster", "prod", map[string]string{clusterv1.MoveAnnotation: ""}), m1},
 	} {
 		d, err := plan(t, drainHub(t, served, append(objects, group)...), one)
-		if err != nil || !d.Refuse() || !strings.Contains(d.Message, "Machine m1: it") || !strings.Contains(d.Fix, "Unpause the Machines") {
+		if err != nil || !d.Refuse() || !strings.Contains(d.Message, "Machine m1: the Machine") || !strings.Contains(d.Fix, "Unpause the Machines") {
 			t.Errorf("%s: %+v, %v", name, d, err)
 		}
 	}
@@ -170,8 +170,8 @@ func TestUndoOfAMachineThatStaysOut(t *testing.T) {
 	leaving.SetDeletionTimestamp(&now)
 	leaving.SetFinalizers([]string{"a"})
 	for want, m := range map[string]*unstructured.Unstructured{
-		"Machine m1 is being deleted":                    leaving,
-		"Machine m1 stays drained for now: it is paused": machineNamed("m1", lifecycle.Disabled, disabled(clusterv1.PausedAnnotation)),
+		"Machine m1 is being deleted":                             leaving,
+		"Machine m1 stays drained for now: the Machine is paused": machineNamed("m1", lifecycle.Disabled, disabled(clusterv1.PausedAnnotation)),
 	} {
 		group := groupOfMachines("api", "m1")
 		h := drainHub(t, served, group, ofClusterAPI("Cluster", "prod", nil), m)

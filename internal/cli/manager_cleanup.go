@@ -280,9 +280,9 @@ func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[ty
 		return "", err
 	case c == nil:
 	case contract.IsPaused(c):
-		why = "its Cluster is paused"
+		why = "the Machine's Cluster is paused"
 	case contract.IsMoving(c):
-		why = "its Cluster is being moved to another hub"
+		why = "the Machine's Cluster is being moved to another management cluster"
 	}
 	of[key] = why
 	return why, nil

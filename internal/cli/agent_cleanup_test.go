@@ -45,7 +45,7 @@ func TestAnAgentLeaves(t *testing.T) {
 		"agent is running":         {[]client.Object{machine, agent}, LeaveOptions{}, LeaveRefused, "agent a is the leader", false},
 		"manager is running":       {[]client.Object{machine, leadership("b", time.Second)}, LeaveOptions{}, LeaveRefused, "manager b is the leader", false},
 		"force ignores the leader": {[]client.Object{machine, agent}, LeaveOptions{Force: true}, LeaveDone, "1 Machine", true},
-		"a Machine is paused":      {[]client.Object{machine, paused}, LeaveOptions{}, LeaveLeft, "clusters/m2: it is paused", false},
+		"a Machine is paused":      {[]client.Object{machine, paused}, LeaveOptions{}, LeaveLeft, "clusters/m2: the Machine is paused", false},
 		"a dry run":                {[]client.Object{machine}, LeaveOptions{DryRun: true}, LeavePlanned, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
