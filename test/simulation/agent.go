@@ -14,26 +14,26 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// agent makes LoadBalancers from the Services of its user.
+// agent simulates an agent that syncs Services to LoadBalancers in one hub namespace.
 type agent struct {
 	w         *World
 	namespace string
 	link      *link
 	cache     map[types.NamespacedName]*clusterv1.LoadBalancer
 	groups    map[string]*v1alpha1.TargetGroup
-	// services that the user wants, by name.
+	// services holds the desired LoadBalancer spec for each Service name.
 	services map[string]clusterv1.LoadBalancerSpec
-	// nodes are its targets, by name; made counts them.
+	// nodes holds the tenant's nodes by name. nodesCreated makes their UIDs unique.
 	nodes map[string]*node
 	made  int
-	// had is the address that each Service's status says, which its LoadBalancer asks for when it is made anew.
+	// lastAddress holds the address in each Service's status. A recreated LoadBalancer requests it.
 	had map[string]string
-	// tenant is its own; nil: it has none. noted is the epoch that its Lease says.
+	// tenant is the agent's Tenant, or nil. ackedEpoch is the hub epoch recorded in its Lease.
 	tenant *v1alpha1.Tenant
 	noted  int64
-	// relisted is the epoch since which it has listed everything anew.
+	// relisted is the last hub epoch for which the agent relisted all resources.
 	relisted int64
-	// hub is whom it knows, and lookAt when it looks again.
+	// hub and incarnation identify the hub at the last check. The next check is due at nextCheck.
 	hub    string
 	lived  int
 	lookAt time.Time
@@ -87,14 +87,14 @@ func (a *agent) bookmark(kind, string) {}
 
 func lbOf(o client.Object) *clusterv1.LoadBalancer { return o.(*clusterv1.LoadBalancer) }
 
-// alike says that a LoadBalancer is what its Service wants; who wants no address in particular may have asked for the one that it had.
-// Nothing but ports and addresses ever differs.
+// matches reports whether l has the desired spec, comparing only the fields that the simulation
+// varies. If spec requests no address, l may request its previous one.
 func (a *agent) alike(l *clusterv1.LoadBalancer, spec clusterv1.LoadBalancerSpec) bool {
 	return equality.Semantic.DeepEqual(l.Spec.MachineHooks, spec.MachineHooks) && equality.Semantic.DeepEqual(l.Spec.HealthCheck, spec.HealthCheck) && equality.Semantic.DeepEqual(l.Spec.FailOpen, spec.FailOpen) && (len(spec.Addresses) == 0 || slices.Equal(l.Spec.Addresses, spec.Addresses)) &&
 		slices.EqualFunc(l.Spec.Ports, spec.Ports, func(x, y clusterv1.Port) bool { return x.Port == y.Port && x.TargetPort == y.TargetPort })
 }
 
-// user changes what he wants.
+// simulateUser makes one random change to a Service or a node.
 func (a *agent) user() {
 	if a.w.n(4) == 0 {
 		a.administer()
@@ -110,12 +110,12 @@ func (a *agent) user() {
 		a.w.forgo(a.namespace, name)
 		delete(a.services, name)
 		delete(a.had, name)
-		a.w.trace("user: no service %s/%s", a.namespace, name)
+		a.w.trace("user deletes Service %s/%s", a.namespace, name)
 	default:
 		spec = a.w.spec()
 		a.w.forgo(a.namespace, name)
 		a.services[name] = spec
-		a.w.trace("user: service %s/%s wants %v", a.namespace, name, spec.Addresses)
+		a.w.trace("user sets Service %s/%s, requesting %v", a.namespace, name, spec.Addresses)
 	}
 }
 
@@ -133,7 +133,7 @@ func (w *World) spec() clusterv1.LoadBalancerSpec {
 	return s
 }
 
-// step makes one LoadBalancer what it should be. False: nothing was to be done.
+// step handles a few watch events or syncs one object. It returns false if the agent is idle.
 func (a *agent) step() bool {
 	for _, k := range a.link.kinds {
 		if a.link.pump(k, 1+a.w.n(4)) {
@@ -185,7 +185,7 @@ func (a *agent) step() bool {
 		if wanted || have.DeletionTimestamp != nil {
 			continue
 		}
-		// Here Services go by their deletion only, and it is seen.
+		// The simulated agent always observes the deletion of a Service.
 		if keep, _ := syncer.Orphan(syncer.Evidence{Made: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
 			continue
 		}

@@ -12,10 +12,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// tenantName is that of the only Tenant, and of its namespace; the other namespace is the hub operator's own.
+// tenantName names the only Tenant and its namespace. The other namespace belongs to the hub
+// operator.
 const tenantName = "blue"
 
-// stepEpoch notes the hub's epoch once a live look finds all as it should be. False: nothing was to be done.
+// stepEpoch records the hub's epoch in the agent's Lease once uncached reads show that all objects
+// are in sync. It returns false if there was nothing to do.
 func (a *agent) stepEpoch() bool {
 	if a.tenant == nil || a.tenant.Status.HubEpoch <= a.noted {
 		return false
@@ -44,15 +46,16 @@ func (a *agent) stepEpoch() bool {
 	}
 	if err == nil {
 		a.noted = epoch
-		a.w.trace("the agent of %s notes epoch %d", a.namespace, epoch)
+		a.w.trace("agent of %s acknowledges epoch %d", a.namespace, epoch)
 	}
 	return true
 }
 
-// lookEvery is how often an agent looks live who the hub is, and at its Tenant.
+// hubCheckInterval is how often an agent reads the hub's UID and its Tenant from the API server.
 const lookEvery = 10 * time.Second
 
-// look does so when it is time. What its watches say may be another history's.
+// checkHub periodically checks whether the hub was restored or replaced. It bypasses the cache,
+// which may still hold objects from before the change.
 func (a *agent) look() {
 	if time.Now().Before(a.lookAt) || a.namespace != tenantName {
 		return
@@ -70,14 +73,14 @@ func (a *agent) look() {
 	case a.hub != uid:
 		a.hub, a.noted, a.relisted = uid, 0, 0
 		a.link.anew()
-	case a.lived != a.w.incarnation: // Its Lease isn't as it wrote it: it goes by what is there, as one that starts.
+	case a.lived != a.w.incarnation: // The hub was restored. Continue from the restored Lease, like a new agent.
 		a.noted = a.said()
 		a.link.anew()
 	}
 	a.lived = a.w.incarnation
 }
 
-// said is the epoch that its Lease says in the present hub; 0: none.
+// leaseEpoch returns the epoch in the agent's Lease in the current hub, or 0 if there is none.
 func (a *agent) said() int64 {
 	l, ok := a.w.server.objects[leases][types.NamespacedName{Namespace: a.namespace, Name: v1alpha1.AgentLease}].(*coordinationv1.Lease)
 	if !ok {
@@ -90,7 +93,8 @@ func (a *agent) said() int64 {
 	return n
 }
 
-// relists begins anew, with all lists, when the hub begins an epoch.
+// relistOnNewEpoch relists all resources if the hub has started a new epoch, and reports whether it
+// did.
 func (a *agent) relists() bool {
 	if a.tenant == nil || a.tenant.Status.HubEpoch <= max(a.noted, a.relisted) {
 		return false
@@ -100,7 +104,7 @@ func (a *agent) relists() bool {
 	return true
 }
 
-// allThere looks live.
+// inSync reports whether uncached reads find all of the agent's objects in the desired state.
 func (a *agent) allThere() bool {
 	for _, name := range sortedNames(a.services) {
 		key := types.NamespacedName{Namespace: a.namespace, Name: name}

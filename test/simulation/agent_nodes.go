@@ -16,11 +16,11 @@ const (
 	drained   = "drained"
 )
 
-// node is a target of a tenant.
+// node is a Node of a tenant cluster.
 type node struct {
 	uid, address string
 	drains       bool
-	// goes: it is to be taken out once it is drained.
+	// removing is true if the node is to be removed once it is drained.
 	goes bool
 }
 
@@ -45,7 +45,7 @@ func (a *agent) renumber() {
 	}
 }
 
-// administer drains nodes, has them back, takes them out and brings new ones.
+// changeNodes randomly drains, undrains, removes or adds a node.
 func (a *agent) administer() {
 	for _, name := range sortedNames(a.nodes) {
 		n := a.nodes[name]
@@ -60,7 +60,7 @@ func (a *agent) administer() {
 		case 2:
 			n.drains, n.goes = false, false
 		}
-		a.w.trace("node %s of %s drains %v, goes %v", n.uid, a.namespace, n.drains, n.goes)
+		a.w.trace("node %s of %s: draining=%v removing=%v", n.uid, a.namespace, n.drains, n.goes)
 		return
 	}
 	a.addNode()
@@ -79,7 +79,7 @@ func (a *agent) group() *v1alpha1.TargetGroup {
 	return g
 }
 
-// stepGroup makes the TargetGroup what it should be. False: it is.
+// stepGroup syncs the TargetGroup with the nodes. It returns false if there was nothing to do.
 func (a *agent) stepGroup() bool {
 	have := a.groups[groupName]
 	if have == nil {

@@ -1,78 +1,48 @@
 package simulation
 
-// Bug is something that the played part does wrong, on purpose.
+// Bug is a defect that a test injects to verify that the invariant checks detect it.
 type Bug string
 
+// The bugs that can be injected. FAIRLEAD_SIM_BUG selects one by its value.
 const (
-	// None: all is done as it should be.
 	None Bug = ""
 
-	// SpeaksBeforeApply: a proxy says that it is through what it has yet to apply.
-	SpeaksBeforeApply Bug = "a proxy says that it is through what it has yet to apply"
-	// OpenConnectionsForgotten: a proxy calls an address gone while connections are open.
-	OpenConnectionsForgotten Bug = "a proxy calls an address gone while connections are open"
-	// FileNotSynced: a proxy tells of a removal before its file is on disk.
-	FileNotSynced Bug = "a proxy tells of a removal before its file is on disk"
-	// VersionsRunAhead: a proxy takes an event for word of all that happened.
-	VersionsRunAhead Bug = "a proxy takes an event for word of all that happened"
-	// IncompleteView: a proxy serves what its first lists hold before all are there.
-	IncompleteView Bug = "a proxy serves by a view that isn't complete"
-	// LostIsWritten: a proxy takes a report for written whose answer is lost.
-	LostIsWritten Bug = "a proxy takes a report for written whose answer is lost"
-	// HeldNotSaid: a proxy doesn't say which namespaces' reports it can't write.
-	HeldNotSaid Bug = "a proxy doesn't say which reports it can't write"
-	// SameBoot: a proxy's processes all have the same boot.
-	SameBoot Bug = "all processes of a proxy have the same boot"
+	// Bugs in the proxy.
+	SpeaksBeforeApply        Bug = "proxy acknowledges changes before applying them"
+	OpenConnectionsForgotten Bug = "proxy reports an address as gone while connections are open"
+	FileNotSynced            Bug = "proxy reports a removal before syncing its checkpoint"
+	VersionsRunAhead         Bug = "proxy acknowledges resource versions that it has not received"
+	IncompleteView           Bug = "proxy applies a configuration before its initial lists complete"
+	LostIsWritten            Bug = "proxy treats a timed-out report write as successful"
+	HeldNotSaid              Bug = "proxy treats a forbidden report write as successful"
+	SameBoot                 Bug = "proxy reuses its instance ID after a restart"
+	ChecksIgnored            Bug = "proxy sends connections to unhealthy targets"
+	FailuresNotReported      Bug = "proxy does not report unhealthy targets"
 
-	// ReopenedUnconfirmed: a watch that goes on where it ended is believed without a question.
-	ReopenedUnconfirmed Bug = "a watch that was opened again is believed without a question"
-	// CheckpointUnreadable: a new process cannot read the checkpoint.
-	CheckpointUnreadable Bug = "a new process cannot read the checkpoint"
-	// FrozenNotHeld: a proxy doesn't say in which namespaces it serves something else than the hub says.
-	FrozenNotHeld Bug = "a proxy doesn't name the namespaces that are frozen"
-	// ChangeNotSaid: a proxy doesn't say that the hub has changed.
-	ChangeNotSaid Bug = "a proxy doesn't say that the hub has changed"
-	// ThroughKept: a frozen proxy goes on saying how far it had come.
-	ThroughKept Bug = "a frozen proxy goes on saying how far it had come"
-	// ServesNotSaid: a frozen proxy doesn't say what it serves against the ledger.
-	ServesNotSaid Bug = "a frozen proxy doesn't say what it serves against the ledger"
-	// MissingNotSaid: a frozen proxy doesn't say what it serves in namespaces that the hub lacks.
-	MissingNotSaid Bug = "a frozen proxy doesn't say what it serves in namespaces that the hub lacks"
-	// NothingAdopted: a manager adopts nothing of what frozen proxies serve.
-	NothingAdopted Bug = "a manager adopts nothing of what frozen proxies serve"
-	// FrozenGranted: a manager grants and frees though proxies say that the hub has changed.
-	FrozenGranted Bug = "a manager grants and frees while proxies are frozen"
-	// LeaseBeforeWord: a proxy renews its Lease before it says that the hub has changed.
-	LeaseBeforeWord Bug = "a Lease is renewed before the proxy says that the hub has changed"
+	// Bugs in the recovery from a hub restore or replacement.
+	ReopenedUnconfirmed  Bug = "proxy resumes a watch without verifying the hub identity"
+	CheckpointUnreadable Bug = "restarted proxy cannot read its checkpoint"
+	FrozenNotHeld        Bug = "proxy does not report frozen namespaces as unconfirmed"
+	ChangeNotSaid        Bug = "proxy does not set the HubChanged condition"
+	ThroughKept          Bug = "frozen proxy keeps reporting its old resource versions"
+	ServesNotSaid        Bug = "frozen proxy does not report its address claims"
+	MissingNotSaid       Bug = "frozen proxy does not report address claims of missing namespaces"
+	NothingAdopted       Bug = "manager does not adopt the addresses that frozen proxies serve"
+	FrozenGranted        Bug = "manager allocates and releases addresses while proxies are frozen"
+	LeaseBeforeWord      Bug = "proxy renews its Lease before reporting a hub change"
+	OldCaches            Bug = "manager keeps its caches after a hub change"
+	FrozenUnheard        Bug = "manager ignores the HubChanged condition of proxies"
 
-	// NoVersionOnUpdate: Addresses are updated whatever their version.
-	NoVersionOnUpdate Bug = "Addresses are updated whatever their version"
-	// NoPreconditions: Addresses are deleted whatever their UID and version.
-	NoPreconditions Bug = "Addresses are deleted whatever their UID and version"
-	// ReportsNotAwaited: a manager believes a status before the reports that belong to it have arrived.
-	ReportsNotAwaited Bug = "a manager believes a status before the reports that belong to it"
-	// SettledAtOnce: a port of a shared address is granted before proxies have applied that it was given up.
-	SettledAtOnce Bug = "a port of a shared address is granted before proxies gave it up"
-	// SilentByCache: a manager takes a proxy for silent by its cache.
-	SilentByCache Bug = "a manager takes a proxy for silent by its cache"
-	// SilentLetGo: a silent proxy counts as gone.
-	SilentLetGo Bug = "a silent proxy counts as gone"
-	// OldLeaderWrites: a manager writes though it doesn't know any more that it leads.
-	OldLeaderWrites Bug = "a manager writes that doesn't know that it leads"
-	// OldCaches: a manager goes on with its caches in a hub that has changed.
-	OldCaches Bug = "a manager goes on with its caches in a hub that has changed"
-	// OneProxyAsked: a manager asks one proxy alone whether a Machine's hook may go.
-	OneProxyAsked Bug = "a hook is lifted when one proxy of two has said that it may"
-	// OpenToMachinesForgotten: a manager takes a Machine for removed to which connections are open.
-	OpenToMachinesForgotten Bug = "a hook is lifted while connections are open"
-	// FrozenUnheard: a manager doesn't hear that proxies serve on what they had before the hub changed.
-	FrozenUnheard Bug = "a manager doesn't hear that proxies are frozen"
-	// OldWordCounts: what a proxy said of a Machine before its TargetGroup changed counts for what is there now.
-	OldWordCounts Bug = "a report from before a drain counts for it"
-	// ChecksIgnored: a proxy sends to members that fail its check.
-	ChecksIgnored Bug = "a proxy sends to members that fail its check"
-	// FailuresNotReported: a proxy doesn't say which members fail its check.
-	FailuresNotReported Bug = "a proxy doesn't say which members fail its check"
-	// ErrorsForgotten: what failed is not tried again.
-	ErrorsForgotten Bug = "what failed is not tried again"
+	// Bugs in the manager.
+	NoVersionOnUpdate       Bug = "manager updates Addresses without a resource version"
+	NoPreconditions         Bug = "manager deletes Addresses without preconditions"
+	ReportsNotAwaited       Bug = "manager trusts a Proxy status before receiving its ProxyReports"
+	SettledAtOnce           Bug = "manager reallocates a port before proxies have released it"
+	SilentByCache           Bug = "manager decides from its cache that a proxy Lease has expired"
+	SilentLetGo             Bug = "manager releases addresses without waiting for unreachable proxies"
+	OldLeaderWrites         Bug = "manager writes without confirming its leadership"
+	OneProxyAsked           Bug = "manager removes a Machine hook after only one proxy has confirmed"
+	OpenToMachinesForgotten Bug = "manager removes a Machine hook while connections are open"
+	OldWordCounts           Bug = "manager accepts a stale report as confirmation of a drain"
+	ErrorsForgotten         Bug = "manager does not retry failed reconciles"
 )

@@ -4,10 +4,10 @@ import (
 	"time"
 )
 
-// chaosKinds are the cases of chaos.
+// chaosKinds is the number of cases in injectFault.
 const chaosKinds = 19
 
-// chaos is what goes wrong by itself.
+// injectFault injects one random fault, or ends an earlier one.
 func (w *World) chaos() {
 	h := w.hosts[w.n(hosts)]
 	if w.Changes && w.n(5) == 0 {
@@ -26,30 +26,30 @@ func (w *World) chaos() {
 	case 0:
 		if h.up && !h.link.cut {
 			h.link.cut = true
-			w.trace("%s is cut off", h.name)
+			w.trace("%s is disconnected from the hub", h.name)
 		}
 	case 1, 2:
 		if h.up && h.link.cut {
 			h.link.cut = false
 			h.link.broken()
-			w.trace("%s is back", h.name)
+			w.trace("%s reconnects", h.name)
 		}
 	case 3:
 		if h.up && w.n(2) == 0 {
 			h.die(false)
-			w.trace("%s: its process dies", h.name)
+			w.trace("%s: process crashes", h.name)
 		}
 	case 4:
 		if h.on && w.n(3) == 0 {
 			h.die(true)
-			w.trace("%s: its machine dies", h.name)
+			w.trace("%s: host loses power", h.name)
 		}
 	case 5, 6:
 		if !h.up && !h.fenced && (h.made || w.n(3) == 0) {
 			h.start()
 			h.lag()
 			h.link.cut = w.n(3) == 0
-			w.trace("%s starts as %s, cut off: %v", h.name, h.boot, h.link.cut)
+			w.trace("%s starts as %s, disconnected=%v", h.name, h.boot, h.link.cut)
 		}
 	case 7:
 		if w.n(3) == 0 {
@@ -89,12 +89,12 @@ func (w *World) chaos() {
 		if h.up && h.proxy.Applied().FromHub && w.n(2) == 0 {
 			h.startAfter(h.proxy)
 			h.lag()
-			w.trace("%s is handed over to %s", h.name, h.boot)
+			w.trace("%s hot restarts as %s", h.name, h.boot)
 		}
 	case 15:
 		if ns := namespaces[w.n(len(namespaces))]; w.server.refusing[ns] || w.n(3) == 0 {
 			w.server.refusing[ns] = !w.server.refusing[ns]
-			w.trace("reports are refused in %s: %v", ns, w.server.refusing[ns])
+			w.trace("ProxyReport writes in %s: rejected=%v", ns, w.server.refusing[ns])
 		}
 	case 16:
 		w.sweep()
@@ -104,14 +104,15 @@ func (w *World) chaos() {
 			h.start()
 			h.lag()
 			h.link.cut = w.n(3) > 0
-			w.trace("%s: its machine fails, and starts again as %s, cut off: %v", h.name, h.boot, h.link.cut)
+			w.trace("%s: host reboots and the proxy starts as %s, disconnected=%v", h.name, h.boot, h.link.cut)
 		}
 	case 17:
 		w.endNamespace(namespaces[w.n(len(namespaces))])
 	}
 }
 
-// alter backs the hub up, restores or replaces it. A hub that has changed is changed again at times, before it has settled.
+// changeHub backs up, restores or replaces the hub. A restore may happen before the recovery from
+// the previous change is complete.
 func (w *World) alter() {
 	w.persons()
 	switch {

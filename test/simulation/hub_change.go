@@ -13,21 +13,25 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// change is what the world knows of a hub that became another.
+// change records the state at the moment when the hub was last restored or replaced.
 type change struct {
-	// copied are the holders in the copy that it was restored from, by Address.
+	// backupHolders holds the holders of each Address in the restored backup.
 	copied map[string][]v1alpha1.Holder
-	// excused hosts can't be known of: they were out of reach, and nobody said that the hub is being restored.
+	// exempt holds the hosts that may conflict with new allocations: they were unreachable or
+	// unregistered, and the operator did not set spec.restoring on the pool.
 	excused map[*host]bool
-	// known are processes, by boot, of which it has the last word: they may not notice the change, and need not.
+	// known holds the instance IDs of proxies whose latest status is in the backup. These proxies
+	// need not detect the restore.
 	known map[string]bool
-	// mixed are those that had said nothing yet in the hub before this one: they take for one hub what they list of both.
+	// mixed holds the instance IDs of proxies that had not yet written a status to the previous hub.
+	// They may combine lists from both hubs without noticing.
 	mixed map[string]bool
-	// unknowable hosts may send to whom this hub doesn't know: they were out of reach when it became this one, or it has no Proxy of theirs.
+	// untracked holds the hosts that were unreachable during the change or have no Proxy in the new
+	// hub. The manager cannot know which targets they use.
 	unknowable map[*host]bool
 }
 
-// copyOf is the server as it stands.
+// clone returns a snapshot of the server.
 func (s *server) copyOf() *server {
 	c := *s
 	for k := range s.objects {
@@ -38,16 +42,15 @@ func (s *server) copyOf() *server {
 	return &c
 }
 
-// hubCopy is the hub as it stood at a time.
+// backup is a snapshot of the hub.
 type hubCopy struct {
 	*server
 	made time.Time
 }
 
-// mostCopies are kept.
 const mostCopies = 3
 
-// backUp keeps a copy of the hub.
+// backUp takes a backup of the hub, and drops the oldest one if there are too many.
 func (w *World) backUp() {
 	if len(w.copies) == mostCopies {
 		w.copies = slices.Delete(w.copies, 0, 1)
@@ -56,9 +59,9 @@ func (w *World) backUp() {
 	w.trace("the hub is backed up")
 }
 
-// unwritten says that a host has heard of what the copy lacks, and written nothing since: a hub that lost only that, and
-// whose versions have grown past it again, looks like the one that it was. It takes a copy that is younger than the
-// proxy's last write, and the product's proxies write within seconds of what they hear.
+// undetectableBy reports whether h could miss a restore of this backup: h has received newer
+// events, but has not written a status since. Once resource versions catch up, the restored hub
+// looks unchanged. This is rare because proxies write their status within seconds of an event.
 func (c hubCopy) unwritten(h *host) bool {
 	px, _ := c.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
 	if !h.made || px == nil {
@@ -67,7 +70,7 @@ func (c hubCopy) unwritten(h *host) bool {
 	heard, seq := int64(0), int64(0)
 	if h.up {
 		if h.lastStatus != nil {
-			seq = h.lastStatus.Status.Seq // Later ones had no answer.
+			seq = h.lastStatus.Status.Seq // Later writes got no response.
 		}
 		for _, k := range h.link.kinds {
 			heard = max(heard, h.link.at[k])
@@ -83,7 +86,7 @@ func (c hubCopy) unwritten(h *host) bool {
 	return heard > c.version && px.Status.Seq >= seq
 }
 
-// restore puts the hub back to a copy.
+// restore restores the hub from a backup, unless a proxy could not detect that.
 func (w *World) restore(c hubCopy) {
 	if slices.ContainsFunc(w.hosts[:], c.unwritten) {
 		return
@@ -95,14 +98,14 @@ func (w *World) restore(c hubCopy) {
 		next.version += 100_000
 	}
 	for k := range next.floor {
-		next.floor[k] = next.version // API servers that start know nothing of what was before
+		next.floor[k] = next.version // A restarted API server has no watch history.
 	}
 	w.trace("the hub is restored to v%d, versions bumped: %v", next.version, bump)
 	w.become(next)
 	w.end()
 }
 
-// replace puts another hub in the place of this one, with what people make in it.
+// replace replaces the hub with a new one, in which the operator recreates the initial objects.
 func (w *World) replace() {
 	next := newServer()
 	next.uid = fmt.Sprintf("hub-%d", w.incarnation+1)
@@ -117,13 +120,13 @@ func (w *World) replace() {
 	w.mislay()
 }
 
-// become is the moment of it.
+// switchHub makes next the hub, and records the state that later invariant checks need.
 func (w *World) become(next *server) {
 	for _, h := range w.hosts {
 		w.keep(h)
 		for _, c := range h.plane.sorted() {
 			if h.unfiled(c.frontend) || !h.plane.has(c.frontend) {
-				h.plane.untold[c] = true // Nobody says in the new hub that connections of what is no more are open.
+				h.plane.untold[c] = true // The new hub gets no report about connections of removed frontends.
 			}
 		}
 	}
@@ -169,12 +172,12 @@ func (w *World) become(next *server) {
 	}
 	for _, a := range w.agents {
 		if a.namespace != tenantName {
-			a.link.anew() // It is no agent's, but that of people, who look.
+			a.link.anew() // This agent models the operator, who knows about the change.
 		}
 	}
 }
 
-// poolsChange tells managers what a person wrote to the pools.
+// notifyPoolChange notifies the managers that spec.restoring of the address pool changed.
 func (w *World) poolsChange() {
 	w.trace("restoring: %v", w.restoring)
 	for _, m := range w.mgrs {

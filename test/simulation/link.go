@@ -9,51 +9,50 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// sink takes what a watch delivers. The objects are shared.
+// sink receives watch results. It must not modify the objects.
 type sink interface {
-	// listed is a whole, consistent list.
+	// onList receives a complete, consistent list.
 	listed(k kind, all []client.Object, version string)
 	happened(k kind, e event)
 	bookmark(k kind, version string)
 }
 
-// doubter is a sink that wants to know how it is connected.
+// watchObserver is a sink that tracks the state of its watches.
 type doubter interface {
-	// opened: a watch goes on where it ended. lost: one ended.
+	// opened is called when a watch resumes, and lost when a watch ends.
 	opened(k kind)
 	lost(k kind)
 }
 
-// meeter is a sink that looks who the hub is before it takes anything of it. False: it doesn't know yet.
+// hubIdentifier is a sink that must identify the hub first. It receives nothing until identifyHub
+// returns true.
 type meeter interface{ meets() bool }
 
-// link is one process's way to the API server.
+// link is one process's connection to the API server.
 type link struct {
 	w    *World
 	into sink
-	// cut: no request gets through, and no event.
+	// cut blocks all requests and events.
 	cut bool
-	// kinds that are watched.
+	// kinds lists the watched resources.
 	kinds []kind
 	at    [kinds]int64
 	up    [kinds]bool
 	have  [kinds]bool
-	// hub is the server's incarnation that each watch was opened at.
+	// hub holds the hub incarnation in which each watch was opened.
 	hub [kinds]int
-	// late: a watch delivers nothing until then.
+	// late holds the time until which each watch delivers nothing.
 	late [kinds]time.Time
 }
 
 func newLink(w *World, into sink, ks ...kind) *link { return &link{w: w, into: into, kinds: ks} }
 
-// broken ends all watches.
 func (l *link) broken() {
 	for _, k := range l.kinds {
 		l.end(k)
 	}
 }
 
-// end ends one watch.
 func (l *link) end(k kind) {
 	if d, ok := l.into.(doubter); ok && l.up[k] {
 		d.lost(k)
@@ -61,10 +60,10 @@ func (l *link) end(k kind) {
 	l.up[k] = false
 }
 
-// anew forgets what was watched: all is listed from scratch.
+// relist makes all watches start over with a list.
 func (l *link) anew() { l.up, l.have = [kinds]bool{}, [kinds]bool{} }
 
-// knows says that all watches are of that incarnation of the hub.
+// syncedWith reports whether all watches were opened on the given incarnation of the hub.
 func (l *link) knows(incarnation int) bool {
 	for _, k := range l.kinds {
 		if !l.have[k] || l.hub[k] != incarnation {
@@ -74,7 +73,7 @@ func (l *link) knows(incarnation int) bool {
 	return true
 }
 
-// synced says that all was listed once.
+// synced reports whether all initial lists are complete.
 func (l *link) synced() bool {
 	for _, k := range l.kinds {
 		if !l.have[k] {
@@ -84,7 +83,8 @@ func (l *link) synced() bool {
 	return true
 }
 
-// pump moves one watch: it connects, lists, or delivers up to n events or a bookmark. False: nothing was to be done.
+// pump advances one watch: it connects, lists, or delivers a bookmark or up to n events. It returns
+// false if there was nothing to do.
 func (l *link) pump(k kind, n int) bool {
 	if l.cut || time.Now().Before(l.late[k]) {
 		return false
@@ -95,14 +95,14 @@ func (l *link) pump(k kind, n int) bool {
 	s := l.w.server
 	if !l.up[k] {
 		if l.have[k] && l.at[k] > s.version && l.w.n(2) == 0 {
-			return false // it asks for a version that is to come, and waits
+			return false // The watch waits for a resource version that the server has not reached.
 		}
 		l.up[k], l.hub[k] = true, l.w.incarnation
 		if l.have[k] && l.at[k] >= s.floor[k] && l.at[k] <= s.version {
 			if d, ok := l.into.(doubter); ok {
 				d.opened(k)
 			}
-			return true // it resumes
+			return true // The watch resumes without a list.
 		}
 		l.at[k], l.have[k] = s.version, true
 		l.into.listed(k, s.list(k), strconv.FormatInt(s.version, 10))
@@ -128,7 +128,8 @@ func (l *link) pump(k kind, n int) bool {
 	return true
 }
 
-// request runs one: it may be refused, run although its answer is lost, or run later still.
+// request sends a write. If it times out, the write may have been dropped, applied, or delayed
+// until later.
 func (l *link) request(write func() (client.Object, error)) (client.Object, error) {
 	l.w.interleave()
 	if l.cut {
@@ -141,7 +142,7 @@ func (l *link) request(write func() (client.Object, error)) (client.Object, erro
 		case 1:
 			l.w.delayed = append(l.w.delayed, write)
 		}
-		return nil, apierrors.NewTimeoutError("the answer is lost", 1)
+		return nil, apierrors.NewTimeoutError("simulated loss of the response", 1)
 	}
 	return write()
 }
@@ -162,7 +163,7 @@ func (l *link) list(k kind) ([]client.Object, error) {
 	return l.w.server.list(k), nil
 }
 
-// uid is that of the hub's namespace kube-system.
+// uid returns the UID of the hub's kube-system namespace.
 func (l *link) uid() (string, error) {
 	l.w.interleave()
 	if l.cut || l.w.faulty() {

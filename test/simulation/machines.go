@@ -13,12 +13,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// The hub operator's own namespace has a Cluster, whose Machines two LoadBalancers have as their targets.
+// The hub operator's namespace contains one Cluster, whose Machines are the targets of two
+// LoadBalancers.
 const (
 	operatorName = "red"
 	clusterName  = "prod"
 	mostMachines = 3
-	// poolLabel is what the LoadBalancers select Machines by, besides their Cluster.
+	// poolLabel is the label that LoadBalancers select Machines by, in addition to the cluster name.
 	poolLabel = "pool"
 )
 
@@ -40,7 +41,7 @@ func newObject(kind schema.GroupVersionKind, name string, labels map[string]stri
 	return o
 }
 
-// machines are all that there are, in order.
+// machines returns all Machines, sorted by name.
 func (w *World) machines() []*unstructured.Unstructured {
 	var out []*unstructured.Unstructured
 	for _, o := range w.server.list(machineKind) {
@@ -49,14 +50,15 @@ func (w *World) machines() []*unstructured.Unstructured {
 	return out
 }
 
-// writeAsPerson changes an object, as a person does who reads it first. What people take off is meant.
+// editAsOperator applies a manual change to an object, without injecting faults.
 func (w *World) writeAsPerson(o client.Object, change func(*unstructured.Unstructured)) {
 	next := o.(*unstructured.Unstructured).DeepCopy()
 	change(next)
 	w.must(w.server.update(next))
 }
 
-// annotated sets an annotation, or takes it off where it is there.
+// toggleAnnotation returns an edit that adds the annotation if it is absent and removes it
+// otherwise.
 func annotated(key string) func(*unstructured.Unstructured) {
 	return func(o *unstructured.Unstructured) {
 		a := o.GetAnnotations()
@@ -71,15 +73,15 @@ func annotated(key string) func(*unstructured.Unstructured) {
 	}
 }
 
-// furnishCluster makes the Cluster that people want.
+// ensureCluster creates the Cluster if it is missing.
 func (w *World) furnishCluster() {
 	if w.Machines && w.server.stands(operatorName) && w.server.objects[clusterKind][clusterKey] == nil {
 		w.must(w.server.create(newObject(clusterGVK, clusterName, nil)))
-		w.trace("Cluster %s is made", clusterName)
+		w.trace("Cluster %s is created", clusterName)
 	}
 }
 
-// addMachine makes one, if there are fewer than most.
+// addMachine creates a Machine if there are fewer than limit.
 func (w *World) addMachine(most int) {
 	c := w.server.objects[clusterKind][clusterKey]
 	if c == nil || c.GetDeletionTimestamp() != nil || !w.server.stands(operatorName) {
@@ -99,7 +101,7 @@ func (w *World) addMachine(most int) {
 	}
 }
 
-// address gives a Machine one.
+// assignAddress gives a Machine a new address.
 func (w *World) address(o *unstructured.Unstructured) {
 	w.addressed++
 	a := fmt.Sprintf("10.1.%d.%d", w.addressed/200, 1+w.addressed%200)
@@ -113,7 +115,7 @@ func set(o *unstructured.Unstructured, value any, fields ...string) {
 	}
 }
 
-// conditions that Cluster API gives a Machine.
+// setCondition sets a condition on a Machine. An empty status removes it.
 func (w *World) condition(o *unstructured.Unstructured, kind, status string) {
 	all, _, err := unstructured.NestedSlice(o.Object, "status", "conditions")
 	if err != nil {
@@ -139,7 +141,7 @@ func conditionOf(o *unstructured.Unstructured, kind string) string {
 	return ""
 }
 
-// controlPlaneSpec is what people want of a LoadBalancer over Machines.
+// controlPlaneSpec returns a random spec for a LoadBalancer that selects Machines.
 func (w *World) controlPlaneSpec(name string) clusterv1.LoadBalancerSpec {
 	s := w.spec()
 	s.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ClusterNameLabel: clusterName, poolLabel: "api"}}
@@ -152,13 +154,13 @@ func (w *World) controlPlaneSpec(name string) clusterv1.LoadBalancerSpec {
 	return s
 }
 
-// wantControlPlane has people want a LoadBalancer over Machines, or another than before.
+// setControlPlane sets a new desired spec for the named control plane LoadBalancer.
 func (w *World) wantControlPlane(name string) {
 	for _, a := range w.agents {
 		if a.namespace == operatorName && w.server.stands(operatorName) {
 			w.forgo(operatorName, name)
 			a.services[name] = w.controlPlaneSpec(name)
-			w.trace("people: %s wants %v, hooks %s %s %s", name, a.services[name].Addresses, a.services[name].MachineHooks.Type, a.services[name].MachineHooks.MaxWait.Duration, a.services[name].MachineHooks.OnMaxWait)
+			w.trace("operator sets %s, requesting %v, hooks %s %s %s", name, a.services[name].Addresses, a.services[name].MachineHooks.Type, a.services[name].MachineHooks.MaxWait.Duration, a.services[name].MachineHooks.OnMaxWait)
 		}
 	}
 }
@@ -169,7 +171,7 @@ func (w *World) dropControlPlane(name string) {
 			w.forgo(operatorName, name)
 			delete(a.services, name)
 			delete(a.had, name)
-			w.trace("people: no %s", name)
+			w.trace("operator deletes %s", name)
 		}
 	}
 }

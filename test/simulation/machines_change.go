@@ -9,7 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// machinesChange has what is known of Machines be of the hub that is to come. Its Cluster API looks at hooks anew.
+// resetMachineState adjusts the tracked Machine state to the next hub, in which Cluster API
+// evaluates all hooks again.
 func (w *World) machinesChange(next *server) {
 	if !w.Machines {
 		return
@@ -27,11 +28,11 @@ func (w *World) machinesChange(next *server) {
 		m := o.(*unstructured.Unstructured)
 		w.judgeLeaving(m)
 		if a := addressOf(m); w.Checks && a != "" && w.machine(m.GetUID()) == nil {
-			w.down[a] = true // it was taken away since
+			w.down[a] = true // The server was destroyed after the backup.
 		}
 		for _, name := range controlNames {
 			if p := (pair{name, string(m.GetUID())}); !lifecycle.Hooked(m.GetAnnotations(), name) {
-				w.unhooked[p] = true // until it is there
+				w.unhooked[p] = true // The Machine is exempt until the manager adds the hook.
 			}
 		}
 	}
@@ -39,13 +40,14 @@ func (w *World) machinesChange(next *server) {
 		g := o.(*v1alpha1.TargetGroup)
 		for _, t := range g.Spec.Targets {
 			if name := madeFor(g); name != "" && t.State != v1alpha1.TargetDraining {
-				delete(w.released, pair{name, t.UID}) // it is to be sent to again
+				delete(w.released, pair{name, t.UID}) // The Machine may receive traffic again.
 			}
 		}
 	}
 }
 
-// mislay notes the Machines of the hub that was replaced: people have a backup of them. At times TargetGroups are in that, too, and come first.
+// planMachineRestore picks the Machines of a replaced hub that the operator will recreate.
+// Sometimes it restores their TargetGroups first.
 func (w *World) mislay() {
 	if !w.Machines {
 		return
@@ -64,7 +66,8 @@ func (w *World) mislay() {
 	}
 }
 
-// bringBack has people make one of the mislaid Machines again: it has another UID, and at times the annotations that it had.
+// restoreMachine recreates one Machine of the replaced hub with a new UID, sometimes without its
+// annotations.
 func (w *World) bringBack() {
 	m := w.mislaid[0].DeepCopy()
 	w.mislaid = w.mislaid[1:]
@@ -76,10 +79,11 @@ func (w *World) bringBack() {
 		m.SetAnnotations(nil)
 	}
 	w.must(w.server.create(m))
-	w.trace("Machine %s is brought back", m.GetName())
+	w.trace("Machine %s is restored", m.GetName())
 }
 
-// unknowable says that what a host sends to is not judged: the hub became another while it was out of reach, or has no Proxy of it.
+// untracked reports whether h is exempt from the checks on Machine traffic: it was unreachable or
+// unregistered during a hub change and has not resynced.
 func (w *World) unknowable(h *host) bool {
 	return w.change != nil && h.aligned != w.incarnation && w.change.unknowable[h]
 }

@@ -12,21 +12,21 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// boots has the server at a new address be up, or come up later.
+// bootServer randomly decides whether the server at a new address is initially down.
 func (w *World) boots(address string) {
 	if w.Checks && w.n(3) == 0 {
 		w.down[address] = true
 	}
 }
 
-// drawChecks draws how a LoadBalancer checks its Machines, and what it does where all fail.
+// drawChecks picks a random health check and failOpen setting.
 func (w *World) drawChecks(s *clusterv1.LoadBalancerSpec) {
 	if !w.Checks {
 		return
 	}
 	switch w.n(6) {
 	case 0, 1, 2:
-		s.HealthCheck = nil // as API servers are asked
+		s.HealthCheck = nil // Use the default check for API servers.
 	case 3, 4:
 		s.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	}
@@ -36,7 +36,7 @@ func (w *World) drawChecks(s *clusterv1.LoadBalancerSpec) {
 	}
 }
 
-// addressOf is where a Machine's server is; "": it has none yet.
+// addressOf returns a Machine's address, or "" if it has none yet.
 func addressOf(m *unstructured.Unstructured) string {
 	if all := machines.Read(m).Addresses; len(all) > 0 {
 		return all[0].Value
@@ -44,7 +44,8 @@ func addressOf(m *unstructured.Unstructured) string {
 	return ""
 }
 
-// ail has a server die or come back, a host lose its way to one, or Cluster API's health check find one dead, and remediate it.
+// injectHealthFault stops or starts a Machine's server, toggles a host's route to it, or has a
+// MachineHealthCheck remediate the Machine.
 func (w *World) ail() {
 	all := w.machines()
 	if len(all) == 0 {
@@ -59,18 +60,18 @@ func (w *World) ail() {
 	case x == 0:
 		h, at := w.hosts[w.n(hosts)], netip.MustParseAddr(a)
 		h.blind[at] = !h.blind[at]
-		w.trace("%s reaches %s: %v", h.name, a, !h.blind[at])
+		w.trace("route from %s to %s: up=%v", h.name, a, !h.blind[at])
 	case w.down[a] && x == 1 && m.GetDeletionTimestamp() == nil:
 		w.writeAsPerson(m, func(o *unstructured.Unstructured) { w.condition(o, "HealthCheckSucceeded", "False") })
 		w.must(nil, w.server.remove(machineKind, keyOf(m), nil))
 		w.trace("Machine %s is remediated", m.GetName())
 	default:
 		w.down[a] = !w.down[a]
-		w.trace("the server of Machine %s at %s is up: %v", m.GetName(), a, !w.down[a])
+		w.trace("server of Machine %s at %s: up=%v", m.GetName(), a, !w.down[a])
 	}
 }
 
-// mend ends what keeps hosts from servers, and has some of those be up that are not.
+// endHealthFaults restores all routes to Machines and restarts about half of the stopped servers.
 func (w *World) mend() {
 	if !w.Checks {
 		return
@@ -85,13 +86,13 @@ func (w *World) mend() {
 	}
 }
 
-// fails says that a Machine fails its LoadBalancer's check, if it has one.
+// fails reports whether l has a health check that the Machine fails.
 func (w *World) fails(m *unstructured.Unstructured, l *clusterv1.LoadBalancer) bool {
 	return w.Checks && w.down[addressOf(m)] && (l.Spec.HealthCheck == nil || l.Spec.HealthCheck.Type != clusterv1.HealthCheckNone)
 }
 
-// swing has people disable a Machine as soon as a proxy sends to it again whose report still says that it has stopped, and have it back once it
-// is disabled, where the tempers have that happen often.
+// flapMachines implements Stress.Flapping. It re-enables a Machine as soon as it is disabled, and
+// disables it again while a proxy's report about the previous drain is stale.
 func (w *World) swing() {
 	if !w.Tempers.Swings || w.inside {
 		return
@@ -102,13 +103,14 @@ func (w *World) swing() {
 		switch {
 		case is && lifecycle.StateIn(m.GetAnnotations(), name) == lifecycle.Disabled, !is && w.contradicts(name, string(m.GetUID())), !is && w.n(100) == 0:
 			w.writeAsPerson(m, annotated(clusterv1.DisabledAnnotation))
-			w.trace("people: Machine %s disabled: %v", m.GetName(), !is)
+			w.trace("operator sets Machine %s disabled=%v", m.GetName(), !is)
 			return
 		}
 	}
 }
 
-// contradicts says that a host sends to a Machine, and its report says that it has stopped.
+// hasStaleReport reports whether a host sends traffic to a Machine that its ProxyReport lists as
+// gone.
 func (w *World) contradicts(name, uid string) bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		r, _ := w.server.objects[reports][types.NamespacedName{Namespace: operatorName, Name: h.name}].(*v1alpha1.ProxyReport)

@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Prefixes of Cluster API's hooks.
+// Annotation prefixes of Cluster API's Machine deletion hooks.
 const (
 	preDrainHook     = "pre-drain.delete.hook.machine.cluster.x-k8s.io/"
 	preTerminateHook = "pre-terminate.delete.hook.machine.cluster.x-k8s.io/"
@@ -22,8 +22,9 @@ func held(o *unstructured.Unstructured, by string) bool {
 	return false
 }
 
-// clusterAPIActs is one step of Cluster API's controllers: a Machine that is deleted waits for its pre-drain hooks, has its node
-// drained, waits for its pre-terminate hooks, and goes. What is paused waits. False: nothing was to be done.
+// stepClusterAPI simulates one step of Cluster API's controllers. Unless it is paused, a deleted
+// Machine waits for its pre-drain hooks, is drained, waits for its pre-terminate hooks, and is
+// removed. It returns false if there was nothing to do.
 func (w *World) clusterAPIActs() bool {
 	c, _ := w.server.objects[clusterKind][clusterKey].(*unstructured.Unstructured)
 	if !w.Machines || c != nil && paused(c) {
@@ -60,7 +61,7 @@ func unfinalized(o *unstructured.Unstructured) *unstructured.Unstructured {
 	return o
 }
 
-// machine of a UID; nil: it is gone.
+// machine returns the Machine with the given UID, or nil.
 func (w *World) machine(uid types.UID) *unstructured.Unstructured {
 	for _, o := range w.server.objects[machineKind] {
 		if o.GetUID() == uid {

@@ -29,26 +29,25 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// after an error a controller tries again.
+// Delays before a failed reconcile is retried.
 const (
 	retryConflict = 20 * time.Millisecond
 	retryError    = 500 * time.Millisecond
 )
 
-// manager is one process `fairlead manager`: the product's ledger, fleet and
-// reconcilers, over a cache that lags. Handlers hear of what is in the cache later.
+// manager is one `fairlead manager` process. It runs the production allocator, proxy tracker and
+// reconcilers on a cache that lags behind the API server. Event handlers lag behind the cache.
 type manager struct {
 	w    *World
 	name string
 	link *link
 	candidate
-	// begun: all memory is complete, and workers run.
+	// started is true once the caches have synced and the workers run.
 	begun bool
 
 	cache    [kinds]map[types.NamespacedName]client.Object
 	handlers [kinds][]func()
 
-	// heard is what its handlers have heard of proxies.
 	heard heard
 
 	fleet    *proxytracker.Fleet
@@ -60,7 +59,7 @@ type manager struct {
 	adoption *adoption.Reconciler
 	epochs   *epoch.Reconciler
 	asks     *leaserefresh.Reconciler
-	members  *targetsync.Reconciler // nil: Machines aren't played
+	members  *targetsync.Reconciler // nil unless Options.Machines is set
 	lbQueue  *queue
 	adQueue  *queue
 	tgQueue  *queue
@@ -68,10 +67,11 @@ type manager struct {
 	epQueue  *queue
 	asQueue  *queue
 	mbQueue  *queue
-	deciding *deciding // nil: no Machines are being reconciled
+	deciding *deciding // nil outside a targetsync reconcile
 }
 
-// heard is which proxies say that they serve, or serve on what they had before the hub changed, and the version of each one's Lease.
+// proxyView is the state of each proxy as a manager's event handlers have observed it. leases holds
+// Lease resource versions.
 type heard struct {
 	serving map[string]bool
 	known   map[string]bool
@@ -120,7 +120,8 @@ func newManager(w *World, name string) *manager {
 	return m
 }
 
-// settled is what the product's wiring says of a pool of proxies.
+// settled reports whether all proxies of a pool have applied Addresses up to version v. It mirrors
+// the production wiring.
 func (m *manager) settled(pool string, v ack.Version) bool {
 	if m.w.has(SettledAtOnce) {
 		return true
@@ -133,14 +134,13 @@ func (m *manager) settled(pool string, v ack.Version) bool {
 	return true
 }
 
-// wentBack hears of versions that do.
+// wentBack notifies the write fence that a resource version has decreased.
 func (m *manager) wentBack(what, before, now string) {
 	if !m.w.has(OldCaches) {
 		m.guard.WentBack(what, before, now)
 	}
 }
 
-// trouble is the fleet's.
 func (m *manager) trouble() *ack.Trouble {
 	if m.w.has(FrozenGranted) {
 		return &ack.Trouble{}
@@ -163,7 +163,7 @@ func (m *manager) readLease(_ context.Context, name string) (*coordinationv1.Lea
 	return o.(*coordinationv1.Lease).DeepCopy(), nil
 }
 
-// begin starts the workers, once all memory is complete.
+// start starts the workers once m is the leader and has handled its initial lists.
 func (m *manager) begin() {
 	if m.begun || !m.leads || !m.link.synced() {
 		return
@@ -184,7 +184,7 @@ func (m *manager) begin() {
 	if m.members != nil {
 		_ = m.members.Queue.Start(ctx, m.mbQueue)
 		if err := m.members.All(ctx); err != nil {
-			panic(err) // it only reads the cache, which has no faults
+			panic(err) // The call only reads the cache, which cannot fail.
 		}
 	}
 	m.asks.Begin()
@@ -201,7 +201,8 @@ func (m *manager) begin() {
 	}
 }
 
-// follow lets the fleet tell, and look for silence. It does so on standby, too.
+// trackProxies lets the proxy tracker notify its subscribers and check for expired Leases. Standby
+// managers do this too.
 func (m *manager) follow() {
 	m.fleet.Tell()
 	if m.link.synced() {
@@ -209,7 +210,7 @@ func (m *manager) follow() {
 	}
 }
 
-// work reconciles one key of one queue. False: there is none.
+// work reconciles one key from q, and reports whether it did.
 func (m *manager) work(q *queue, r reconcile.Reconciler) bool {
 	if !m.begun || !m.leads || m.link.cut {
 		return false

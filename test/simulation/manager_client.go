@@ -18,11 +18,11 @@ import (
 
 // cacheClient reads a manager's cache and writes to the API server.
 type cacheClient struct {
-	client.Client // what is not below is not used
+	client.Client // Unimplemented methods panic.
 	m             *manager
 }
 
-// copyInto gives the caller an object of its own.
+// copyInto deep-copies from into to.
 func copyInto(to, from client.Object) error {
 	switch to := to.(type) {
 	case *clusterv1.LoadBalancer:
@@ -44,12 +44,12 @@ func copyInto(to, from client.Object) error {
 	case *unstructured.Unstructured:
 		from.(*unstructured.Unstructured).DeepCopyInto(to)
 	default:
-		return fmt.Errorf("simulation: nobody should read a %T", to)
+		return fmt.Errorf("simulation: unexpected read of %T", to)
 	}
 	return nil
 }
 
-// Get reads the cache. Pools are there at all times.
+// Get reads from the cache. AddressPools are synthesized and always exist.
 func (c *cacheClient) Get(_ context.Context, key client.ObjectKey, obj client.Object, _ ...client.GetOption) error {
 	switch o := obj.(type) {
 	case *v1alpha1.AddressPool:
@@ -69,7 +69,6 @@ func (c *cacheClient) Get(_ context.Context, key client.ObjectKey, obj client.Ob
 	return copyInto(obj, have)
 }
 
-// List lists the cache.
 func (c *cacheClient) List(_ context.Context, list client.ObjectList, opts ...client.ListOption) error {
 	var o client.ListOptions
 	o.ApplyOptions(opts)
@@ -97,37 +96,34 @@ func (c *cacheClient) List(_ context.Context, list client.ObjectList, opts ...cl
 			}
 		})
 	default:
-		return fmt.Errorf("simulation: nobody should list %T", list)
+		return fmt.Errorf("simulation: unexpected list of %T", list)
 	}
 	return nil
 }
 
-// request writes.
+// request sends a write, possibly after stalling the manager.
 func (c *cacheClient) request(write func() (client.Object, error)) (client.Object, error) {
 	c.m.w.judgeWriter(c.m)
 	c.m.w.hang(c.m)
 	return c.m.link.request(c.m.decided(write))
 }
 
-// Create creates an Address.
 func (c *cacheClient) Create(_ context.Context, obj client.Object, _ ...client.CreateOption) error {
 	next := deepCopy(obj)
 	return c.answer(obj)(c.request(func() (client.Object, error) { return c.m.w.server.create(next) }))
 }
 
-// Update updates an Address.
 func (c *cacheClient) Update(_ context.Context, obj client.Object, _ ...client.UpdateOption) error {
 	next := deepCopy(obj)
 	if c.m.w.has(NoVersionOnUpdate) {
 		next.SetResourceVersion("")
 	}
 	if next.GetResourceVersion() == "" {
-		c.m.w.broken("%s updates %s without the version that it has read", c.m.name, keyOf(next))
+		c.m.w.broken("%s updated %s without a resource version", c.m.name, keyOf(next))
 	}
 	return c.answer(obj)(c.request(func() (client.Object, error) { return c.m.w.server.update(next) }))
 }
 
-// Delete deletes an Address.
 func (c *cacheClient) Delete(_ context.Context, obj client.Object, opts ...client.DeleteOption) error {
 	var o client.DeleteOptions
 	o.ApplyOptions(opts)
@@ -136,13 +132,13 @@ func (c *cacheClient) Delete(_ context.Context, obj client.Object, opts ...clien
 		p = nil
 	}
 	if k == addresses && (p == nil || p.UID == nil || p.ResourceVersion == nil) {
-		c.m.w.broken("%s deletes %s whatever its UID and version", c.m.name, key.Name)
+		c.m.w.broken("%s deleted %s without UID and resource version preconditions", c.m.name, key.Name)
 	}
 	_, err := c.request(func() (client.Object, error) { return nil, c.m.w.server.remove(k, key, p) })
 	return err
 }
 
-// answer puts what the API server answered into the caller's object.
+// storeResponse returns a function that copies a successful response into to.
 func (c *cacheClient) answer(to client.Object) func(client.Object, error) error {
 	return func(from client.Object, err error) error {
 		if err != nil {
@@ -152,12 +148,10 @@ func (c *cacheClient) answer(to client.Object) func(client.Object, error) error 
 	}
 }
 
-// Patch takes a merge patch of anything but the status.
 func (c *cacheClient) Patch(_ context.Context, obj client.Object, patch client.Patch, _ ...client.PatchOption) error {
 	return c.patch(obj, patch)
 }
 
-// Status patches the status.
 func (c *cacheClient) Status() client.SubResourceWriter { return statusWriter{c: c} }
 
 type statusWriter struct {
@@ -169,7 +163,7 @@ func (s statusWriter) Patch(_ context.Context, obj client.Object, patch client.P
 	return s.c.patch(obj, patch)
 }
 
-// patch is a merge patch of anything.
+// patch applies a JSON merge patch to the whole object, including its status.
 func (c *cacheClient) patch(obj client.Object, patch client.Patch) error {
 	data, err := patch.Data(obj)
 	if err != nil {
@@ -190,7 +184,7 @@ func (c *cacheClient) patch(obj client.Object, patch client.Patch) error {
 	return c.answer(obj)(out, err)
 }
 
-// liveReader reads from the API server itself.
+// liveReader reads from the API server, bypassing the cache.
 type liveReader struct {
 	client.Reader
 	m *manager

@@ -16,7 +16,8 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// The managers' election is client-go's, with its defaults and its lock. Its loop runs on timers of its own, so that is played.
+// Leader election uses client-go's lock and default timings. The election loop is simulated because
+// client-go's loop runs on its own timers.
 const (
 	electionLease = "fairlead-manager"
 	leaseDuration = 15 * time.Second
@@ -26,24 +27,27 @@ const (
 
 var electionKey = types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: electionLease}
 
-// candidate is a manager's part in the election.
+// candidate is a manager's leader election state.
 type candidate struct {
-	// guard is the product's: the lock that is elected by, and what each write asks. lock is the one below.
+	// guard is the production write fence, which every write must pass. It is also used as lock,
+	// unless an injected bug bypasses it.
 	guard *leader.Guard
 	lock  resourcelock.Interface
-	// met: it has looked who the hub is. Before, its caches take nothing.
+	// hubIdentified is true once the manager has read the hub's identity. Its caches stay empty until
+	// then.
 	met bool
-	// ends is why its run is to end; nil: it goes on.
+	// exitErr is the reason why the manager must exit, or nil.
 	ends error
-	// leads: it believes that it does.
+	// leads is true if the manager believes that it is the leader.
 	leads bool
-	// paused: the process stands still until then, and goes on with what it believed.
+	// paused is the time until which the process is stalled. It then resumes with stale state.
 	paused time.Time
-	// observed is the Lease as it was last read or written, and since when it looks like that.
+	// observed is the election record that was last read or written, and since is when it last
+	// changed.
 	observed resourcelock.LeaderElectionRecord
 	raw      []byte
 	since    time.Time
-	// renewed is when it last began a renewal that succeeded.
+	// renewed is the start time of the last successful renewal.
 	renewed time.Time
 	tryAt   time.Time
 }
@@ -67,9 +71,9 @@ func newCandidate(w *World, name string, l *link) candidate {
 	return c
 }
 
-// leaseClient is the client of Leases that client-go's lock has.
+// leaseClient is the Lease client for client-go's lock.
 type leaseClient struct {
-	coordinationclient.LeaseInterface // what is not below is not used
+	coordinationclient.LeaseInterface // Unimplemented methods panic.
 	link                              *link
 }
 
@@ -96,7 +100,8 @@ func leaseOf(o any, err error) (*coordinationv1.Lease, error) {
 
 func (m *manager) stands() bool { return time.Now().Before(m.paused) }
 
-// meets looks who the hub is, at a moment: what happens to the hub before the caches are filled happens after that.
+// identifyHub reads the hub's identity once, with no faults or interleaved events, and reports
+// whether it is known.
 func (m *manager) meets() bool {
 	if !m.met {
 		calm := m.w.calm
@@ -107,7 +112,7 @@ func (m *manager) meets() bool {
 	return m.met
 }
 
-// mayWrite says why nothing may be written now.
+// mayWrite returns an error if the manager must not write now.
 func (m *manager) mayWrite(ctx context.Context) error {
 	switch {
 	case m.w.has(OldLeaderWrites):
@@ -121,19 +126,19 @@ func (m *manager) mayWrite(ctx context.Context) error {
 	return m.guard.Check(ctx)
 }
 
-// elect renews the Lease, or tries to get it, when it is time. A leader that can't renew ends, and so does a manager whose hub is
-// another one.
+// elect acquires or renews the leader Lease when that is due. It restarts the manager if it has
+// missed the renew deadline or detected a hub change.
 func (m *manager) elect() {
 	now := time.Now()
 	switch {
 	case m.stands():
 		return
 	case m.ends != nil:
-		m.w.trace("%s ends: %v", m.name, m.ends)
+		m.w.trace("%s exits: %v", m.name, m.ends)
 		m.w.restart(m, false)
 		return
 	case m.leads && now.Sub(m.renewed) >= renewDeadline:
-		m.w.trace("%s has lost its Lease, and ends", m.name)
+		m.w.trace("%s lost its Lease and exits", m.name)
 		m.w.restart(m, false)
 		return
 	case now.Before(m.tryAt):
@@ -146,11 +151,12 @@ func (m *manager) elect() {
 	m.renewed = now
 	if !m.leads {
 		m.leads = true
-		m.w.trace("%s leads", m.name)
+		m.w.trace("%s becomes the leader", m.name)
 	}
 }
 
-// acquire makes the Lease name it, if nobody else holds it.
+// acquire takes or renews the Lease unless another manager holds it, and reports whether it
+// succeeded.
 func (m *manager) acquire(now time.Time) bool {
 	ctx := context.Background()
 	at := metav1.NewTime(now)
@@ -200,7 +206,7 @@ func (m *manager) see(r resourcelock.LeaderElectionRecord, now time.Time) {
 	m.observed, m.since = r, now
 }
 
-// giveUp lets go of the Lease, as a manager does that ends by itself.
+// releaseLease releases the leader Lease, as in a graceful shutdown.
 func (m *manager) giveUp() {
 	ctx := context.Background()
 	have, _, err := m.lock.Get(ctx)
@@ -211,25 +217,25 @@ func (m *manager) giveUp() {
 	if err := m.lock.Update(ctx, resourcelock.LeaderElectionRecord{
 		LeaderTransitions: have.LeaderTransitions, LeaseDurationSeconds: 1, RenewTime: at, AcquireTime: at,
 	}); err != nil {
-		m.w.trace("%s can't give its Lease up: %v", m.name, err)
+		m.w.trace("%s failed to release its Lease: %v", m.name, err)
 	}
 }
 
-// canNotTell says that a manager must take an older copy of its hub for the hub itself: it has read no leaders' Lease yet, or reads it
-// as it did last, for nobody has led since the copy was made.
+// cannotDetectRestore reports whether the restored hub looks unchanged to m: m has not read the
+// leader Lease yet, or the Lease was not renewed since the backup.
 func (m *manager) canNotTell(hub *server) bool {
 	l, _ := hub.objects[leases][electionKey].(*coordinationv1.Lease)
 	return l != nil && (m.raw == nil && !m.leads || m.observed.RenewTime.Equal(&metav1.Time{Time: l.Spec.RenewTime.Time}))
 }
 
-// stand makes a process stand still for a while.
+// stall pauses a manager for up to 30 seconds.
 func (w *World) stand(m *manager) {
 	m.paused = time.Now().Add(time.Duration(w.n(30)) * time.Second)
-	w.trace("%s stands still until %s", m.name, m.paused.Format("05.000"))
+	w.trace("%s stalls until %s", m.name, m.paused.Format("05.000"))
 }
 
-// hang makes a process stand still between its look whether it may write and the write, at times for so long that another leads
-// when the write arrives.
+// maybeStallWrite occasionally stalls a manager between its leadership check and a write. Another
+// manager may be the leader by the time the write arrives.
 func (w *World) hang(m *manager) {
 	if w.inside || w.calm || w.n(w.standstills()) > 0 {
 		return
@@ -243,11 +249,11 @@ func (w *World) hang(m *manager) {
 		}
 		w.sleep(time.Second)
 	}
-	w.trace("%s goes on", m.name)
+	w.trace("%s resumes", m.name)
 	w.inside = false
 }
 
-// restart ends a manager's process, and begins another.
+// restart replaces a manager with a new process.
 func (w *World) restart(m *manager, inOrder bool) {
 	if inOrder {
 		m.giveUp()

@@ -11,12 +11,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// opened hears that a watch goes on where it ended. The guard is to look at the hub before the next write.
+// opened makes the write fence verify the hub before the next write, because a watch has resumed.
 func (m *manager) opened(kind) { m.guard.Opened() }
 
 func (m *manager) lost(kind) {}
 
-// listed is a first list, or one after a gap: what differs is told.
+// onList replaces the cached objects of a resource and queues the resulting events.
 func (m *manager) listed(k kind, all []client.Object, version string) {
 	m.opened(k)
 	if k == reports {
@@ -68,10 +68,10 @@ func (m *manager) bookmark(k kind, version string) {
 	}
 }
 
-// later has a handler told, in the order of its resource.
+// queueHandler queues an event handler call. Calls for one resource run in order.
 func (m *manager) later(k kind, f func()) { m.handlers[k] = append(m.handlers[k], f) }
 
-// handle tells up to n handlers of a resource.
+// handle runs up to n queued handler calls for a resource, and reports whether there were any.
 func (m *manager) handle(k kind, n int) bool {
 	if len(m.handlers[k]) == 0 {
 		return false
@@ -125,7 +125,7 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 			switch {
 			case o.Name == electionLease:
 				return
-			case o.Namespace != v1alpha1.SystemNamespace: // an agent's
+			case o.Namespace != v1alpha1.SystemNamespace: // This is an agent's Lease.
 				m.epQueue.Add(reconcile.Request{NamespacedName: types.NamespacedName{Name: o.Namespace}})
 				return
 			}
@@ -139,7 +139,7 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 	})
 }
 
-// heardOf is a Proxy as the fleet hears of it.
+// withBugs returns p as altered by the injected bug, if any.
 func (m *manager) heardOf(p *v1alpha1.Proxy) *v1alpha1.Proxy {
 	if m.w.has(ReportsNotAwaited) {
 		p = p.DeepCopy()

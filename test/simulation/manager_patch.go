@@ -9,7 +9,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// merged applies a merge patch. A version or UID in it is a precondition.
+// applyMergePatch returns a patched copy of an object. A resource version or UID in the patch acts
+// as a precondition.
 func merged(have client.Object, patch []byte) (client.Object, error) {
 	whole, err := json.Marshal(have)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// queue is a controller's queue; the caller picks.
+// queue is a work queue from which the simulation takes items in random order.
 type queue struct {
-	workqueue.TypedRateLimitingInterface[reconcile.Request] // what is not below is not used
+	workqueue.TypedRateLimitingInterface[reconcile.Request] // Unimplemented methods panic.
 
 	mu  sync.Mutex
 	due map[reconcile.Request]time.Time
@@ -30,7 +30,7 @@ func (q *queue) AddAfter(r reconcile.Request, d time.Duration) {
 	}
 }
 
-// pick takes one that is due.
+// pick removes and returns a random request that is due.
 func (q *queue) pick(n func(int) int) (reconcile.Request, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -12,13 +12,13 @@ func newNamespace(name string) *metav1.PartialObjectMetadata {
 	return n
 }
 
-// stands says that a namespace is there, and isn't ending.
+// namespaceActive reports whether a namespace exists and is not terminating.
 func (s *server) stands(namespace string) bool {
 	n := s.objects[namespaceKind][types.NamespacedName{Name: namespace}]
 	return n != nil && n.GetDeletionTimestamp() == nil
 }
 
-// sweep does what Kubernetes does in namespaces that end, and makes those anew that are gone.
+// sweep simulates the Kubernetes namespace controller, and recreates deleted namespaces.
 func (w *World) sweep() {
 	for _, namespace := range namespaces {
 		key := types.NamespacedName{Name: namespace}

@@ -24,50 +24,52 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// host is a machine with a proxy on it.
+// host is a machine that runs a proxy.
 type host struct {
 	w    *World
 	name string
-	// kernel: the plane outlives the process.
+	// kernel is true if the data plane outlives the proxy process, as nftables does.
 	kernel bool
-	// on: the machine runs; up: the process does; fenced: a person said that it never will again.
+	// on is true while the host has power, and up while the proxy runs. started is true if the proxy
+	// has ever run, and fenced if the operator has declared the host gone.
 	on, up, made, fenced bool
 	plane                *plane
 	disk                 *disk
-	// doubled: another process had its name.
+	// duplicated is true if another proxy has run under the same name.
 	doubled bool
-	// refuse are ports that the host has in use.
+	// busyPorts holds the ports that other programs on the host use.
 	refuse map[uint16]bool
-	// keeps are frontends that the hub's change must not take from it, and aligned the change that it has lived through.
+	// protected holds the frontends that must survive a hub change. syncedHub is the last hub
+	// incarnation that the proxy has fully synced with.
 	keeps   map[conn]bool
 	aligned int
-	// blind can't reach the servers at these addresses.
+	// unreachable holds the target addresses that this host cannot reach.
 	blind map[netip.Addr]bool
-	// remembers: its present process began with a file, or before the hub's last change.
+	// hadCheckpoint is true if the current process started with a checkpoint.
 	remembers bool
 
 	process
 }
 
-// process is the memory of one.
+// process is the state that is lost when a proxy restarts.
 type process struct {
 	link  *link
 	proxy *proxy.Stepper
 	boot  string
-	// asked is the change of the hub of which it has asked, or after which it began: before, what it shows is of the hub before.
-	// before is the one that asked was until then.
+	// verifiedHub is the hub incarnation that the proxy last verified or started in. previousHub is
+	// its previous value.
 	asked, before int
-	// spoke is the change of the hub after which it has said who it is, or which has not lost that.
+	// reportedHub is the last hub incarnation known to have this process's latest status, or -1.
 	spoke int
-	// since is the server's version when it started.
+	// since is the server's resource version when the process started.
 	since int64
 
 	busy [components]bool
-	// built holds the generations in the last Program that was built.
+	// built holds the LoadBalancer generations in the last Config that was built.
 	built map[types.NamespacedName]generation
 	// applied holds the watch positions at the end of the last reconcile.
 	applied [kinds]int64
-	// deferred is a Program whose Apply returned early (SpeaksBeforeApply).
+	// deferred is a Config whose Apply returned early (AckBeforeApply).
 	deferred *lb.Program
 	// lastStatus is the response to the last successful status update.
 	lastStatus *v1alpha1.Proxy
@@ -95,7 +97,7 @@ func newHost(w *World, i int) *host {
 	return h
 }
 
-// start begins a process; it serves nothing by itself but what the plane goes on with.
+// start starts a new proxy process.
 func (h *host) start() { h.startAfter(nil) }
 
 // startAfter starts a process that takes over from old in a hot restart, unless old is nil.
@@ -141,7 +143,7 @@ func (h *host) startAfter(old *proxy.Stepper) {
 	}
 }
 
-// die ends the process; with the machine all that wasn't on disk is lost.
+// crash kills the proxy process. A power failure also loses unsynced data and a kernel data plane.
 func (h *host) die(machine bool) {
 	h.up = false
 	if machine {
@@ -157,10 +159,9 @@ func (h *host) die(machine bool) {
 			delete(h.keeps, c)
 		}
 	}
-	// Connections end with whom they were to, sooner or later; those of a kernel run on.
 }
 
-// lag has a new process hear of one resource later than of the others.
+// lag randomly delays one watch of a new process.
 func (h *host) lag() {
 	if k := h.link.kinds[h.w.n(len(h.link.kinds))]; h.w.n(2) == 0 {
 		h.link.late[k] = time.Now().Add(time.Duration(h.w.n(8)) * time.Second)
@@ -258,7 +259,7 @@ func (h *host) renew() {
 	})
 }
 
-// recordingBuilder records the LoadBalancer generations that each Program is built from.
+// recordingBuilder records the LoadBalancer generations that each Config is built from.
 type recordingBuilder struct {
 	proxy.Builder
 	h           *host
@@ -284,8 +285,8 @@ func (b recordingBuilder) Program() *lb.Program {
 	return b.Builder.Program()
 }
 
-// untellUnfiled notes the connections of what the file doesn't name: the process that had it served ended before it filed that, and of
-// what the hub lacks the next one can say nothing.
+// exemptUnsaved exempts connections from the checks if their frontend is not in the checkpoint.
+// After a hub change, the new process cannot know about them.
 func (h *host) untellUnfiled() {
 	for c := range h.plane.conns {
 		if !h.disk.serves(c.frontend) {
@@ -294,7 +295,7 @@ func (h *host) untellUnfiled() {
 	}
 }
 
-// traffic opens or ends a connection.
+// traffic opens or closes a random connection.
 func (h *host) traffic() {
 	if !h.on {
 		return
@@ -307,7 +308,7 @@ func (h *host) traffic() {
 	}
 }
 
-// hears notes that it has asked the present hub who that is.
+// markVerified records that the proxy has verified the identity of the current hub.
 func (h *host) hears() {
 	if h.asked != h.w.incarnation {
 		h.before, h.asked = h.asked, h.w.incarnation

@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/wake"
 )
 
-// poolOf is that of a frontend, and its group; nil: there is none.
+// poolOf returns a frontend's target pool and group, or nil if it has none.
 func poolOf(program *lb.Program, f lb.FrontendID) (*lb.Pool, *lb.Group) {
 	t := program.Tenants[f.Tenant]
 	if t == nil {
@@ -47,7 +47,7 @@ func (c hostChecker) Verdicts() lb.Health {
 	return out
 }
 
-// check is one check's result. False: it is the one before.
+// check runs one random health check, and reports whether its result changed.
 func (h *host) check() bool {
 	all := h.probes
 	if !h.up || len(all) == 0 {
@@ -56,7 +56,7 @@ func (h *host) check() bool {
 	return h.probe(all[h.w.n(len(all))])
 }
 
-// checkAll is a result of each.
+// checkAll runs every health check once.
 func (h *host) checkAll() {
 	if !h.w.Checks || !h.up {
 		return
@@ -76,6 +76,6 @@ func (h *host) probe(p lb.Probe) bool {
 	}
 	h.found[p] = v
 	wake.Signal(h.healthChanged)
-	h.w.trace("%s finds %s %s", h.name, p.Address, v)
+	h.w.trace("%s: target %s is %s", h.name, p.Address, v)
 	return true
 }

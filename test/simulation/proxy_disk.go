@@ -25,11 +25,11 @@ type inode struct{ data, synced []byte }
 
 func newDisk(h *host) *disk { return &disk{h, map[string]*inode{}, map[string]*inode{}} }
 
-// losePower reverts the directory to its last sync. Each file keeps a random part of the data that
-// was appended since its own.
+// losePower reverts the directory to its last sync. Each file keeps a random part of its unsynced
+// appends.
 func (d *disk) losePower() {
 	d.files = maps.Clone(d.synced)
-	keep := d.h.w.n(3) // in halves
+	keep := d.h.w.n(3) // Keep none, half or all of the unsynced data.
 	for _, f := range d.files {
 		if tail, appended := bytes.CutPrefix(f.data, f.synced); appended {
 			f.synced = append(f.synced, tail[:len(tail)*keep/2]...)

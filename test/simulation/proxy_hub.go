@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// watchedKinds returns the simulated kind for each row of the proxy's table.
+// watchedKinds returns the simulated kind of each resource that the proxy watches.
 func watchedKinds() (out []kind) {
 	for r := range watch.NumResources {
 		out = append(out, kindOf(r.New()))

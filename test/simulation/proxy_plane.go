@@ -11,23 +11,25 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// plane is what a host serves: it may outlive the process, and is judged by.
+// plane is a host's simulated data plane, which the invariant checks inspect. It may outlive the
+// proxy process.
 type plane struct {
 	program *lb.Program
 	refused []lb.Problem
-	// conns are the open connections: those of frontends and members that are no more run on.
+	// conns counts open connections. They outlive the removal of their frontend or target.
 	conns map[conn]int64
-	// untold are those that were open when their namespace ended.
+	// exempt holds the connections that the proxy cannot report, for example because their namespace
+	// was deleted.
 	untold map[conn]bool
-	// served are the generations of LoadBalancers that program was built from, by namespace/name.
+	// served holds the LoadBalancer generations that config was built from.
 	served map[types.NamespacedName]generation
-	// verdicts are what the process found when program was applied.
+	// health holds the health check results at the time when config was applied.
 	verdicts lb.Health
-	// opened is the connection that was opened last; nil: none was since one ended.
+	// opened is the connection that the last call to traffic opened, or nil.
 	opened *conn
 }
 
-// conn is what connections have in common.
+// conn identifies the connections from one frontend to one target.
 type conn struct {
 	frontend lb.FrontendID
 	member   lb.MemberKey
@@ -42,7 +44,7 @@ func emptyPlane() *plane {
 	return &plane{program: &lb.Program{}, conns: map[conn]int64{}, untold: map[conn]bool{}, served: map[types.NamespacedName]generation{}}
 }
 
-// has says that the plane has a socket for the frontend.
+// has reports whether the data plane listens on the frontend.
 func (p *plane) has(f lb.FrontendID) bool {
 	for _, l := range p.program.Listeners {
 		if slices.Contains(l.Frontends, f) {
@@ -58,7 +60,7 @@ func (p *plane) refuses(f lb.FrontendID) bool {
 	})
 }
 
-// apply follows next; what closes has its connections run on.
+// apply switches to next. Existing connections stay open.
 func (p *plane) apply(next *lb.Program, refuse map[uint16]bool) {
 	p.program, p.refused = next, nil
 	for _, l := range next.Listeners {
@@ -66,17 +68,17 @@ func (p *plane) apply(next *lb.Program, refuse map[uint16]bool) {
 			if refuse[f.Port] {
 				p.refused = append(p.refused, lb.Problem{
 					Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.Tenant), Name: f.LoadBalancer, Port: f.Port, Protocol: f.Protocol},
-					Reason: "PortTaken", Message: "another process has it", Effect: lb.Refused,
+					Reason: "PortTaken", Message: "port is in use by another process", Effect: lb.Refused,
 				})
 			}
 		}
 	}
 }
 
-// idle says that nothing is served, and nothing open.
+// idle reports whether there are no listeners and no open connections.
 func (p *plane) idle() bool { return len(p.program.Listeners) == 0 && len(p.conns) == 0 }
 
-// frontends are those that are served.
+// frontends returns the frontends that accept connections.
 func (p *plane) frontends() []lb.FrontendID {
 	var out []lb.FrontendID
 	for _, l := range p.program.Listeners {
@@ -89,7 +91,7 @@ func (p *plane) frontends() []lb.FrontendID {
 	return out
 }
 
-// members are those that get a frontend's new connections.
+// targets returns the targets that are eligible for a frontend's new connections.
 func (p *plane) members(f lb.FrontendID) []lb.MemberKey {
 	t := p.program.Tenants[f.Tenant]
 	if t == nil {
@@ -106,7 +108,8 @@ func (p *plane) members(f lb.FrontendID) []lb.MemberKey {
 	return out
 }
 
-// sends says that new connections of a LoadBalancer, or of any where that is empty, go to a target.
+// sends reports whether a LoadBalancer sends new connections to a target. An empty loadBalancer
+// matches all.
 func (p *plane) sends(namespace, loadBalancer, uid string) bool {
 	for _, f := range p.frontends() {
 		if string(f.Tenant) == namespace && (loadBalancer == "" || f.LoadBalancer == loadBalancer) && slices.ContainsFunc(p.members(f), func(m lb.MemberKey) bool { return m.UID == uid }) {
@@ -116,7 +119,7 @@ func (p *plane) sends(namespace, loadBalancer, uid string) bool {
 	return false
 }
 
-// leaves says that a connection's frontend or member takes no new one.
+// isDraining reports whether c's frontend or target no longer accepts new connections.
 func (p *plane) leaves(c conn) bool {
 	return !p.has(c.frontend) || !slices.Contains(p.members(c.frontend), c.member)
 }
@@ -137,7 +140,8 @@ func (p *plane) observe() dataplane.Observation {
 	return o
 }
 
-// goesOn says that a connection's member takes new ones of its frontend; where that is no more, of any.
+// targetActive reports whether c's target is configured and not draining. If c's frontend no longer
+// lists the target, any group of the tenant counts.
 func (p *plane) goesOn(c conn) bool {
 	if g := p.groupOf(c.frontend); g != nil && p.has(c.frontend) && slices.ContainsFunc(g.Members, func(m lb.Member) bool { return m.Key() == c.member }) {
 		return slices.ContainsFunc(g.Members, func(m lb.Member) bool { return m.Key() == c.member && !m.Draining })
@@ -145,13 +149,13 @@ func (p *plane) goesOn(c conn) bool {
 	return p.serves(c.frontend.Tenant, c.member)
 }
 
-// groupOf is the group that a frontend sends to; nil: none.
+// groupOf returns a frontend's target group, or nil.
 func (p *plane) groupOf(f lb.FrontendID) *lb.Group {
 	_, g := poolOf(p.program, f)
 	return g
 }
 
-// serves says that a member is in the program, and isn't Draining.
+// serves reports whether any group of the tenant lists the target as not draining.
 func (p *plane) serves(t lb.TenantID, k lb.MemberKey) bool {
 	s := p.program.Tenants[t]
 	if s == nil {
@@ -165,7 +169,7 @@ func (p *plane) serves(t lb.TenantID, k lb.MemberKey) bool {
 	return false
 }
 
-// closing are the connections of frontends that are no more.
+// closing returns the open connections of removed frontends.
 func (p *plane) closing() []conn {
 	return slices.DeleteFunc(p.sorted(), func(c conn) bool { return p.has(c.frontend) })
 }
@@ -180,7 +184,7 @@ func (p *plane) sorted() []conn {
 	})
 }
 
-// traffic opens or ends a connection. It says whether one ended that somebody may wait for.
+// traffic opens or closes a random connection. It reports whether it closed one that was draining.
 func (p *plane) traffic(n func(int) int) bool {
 	p.opened = nil
 	all := p.sorted()

@@ -10,7 +10,7 @@ import (
 // steps is the length of a schedule.
 const steps = 1200
 
-// run plays one schedule on a clock of its own.
+// run simulates one schedule on its own fake clock.
 func run(t *testing.T, o simulation.Options) (r simulation.Result) {
 	t.Helper()
 	o.Steps = steps
@@ -18,17 +18,17 @@ func run(t *testing.T, o simulation.Options) (r simulation.Result) {
 	return r
 }
 
-// TestWhatOnceBrokeHolds plays schedules in which something was taken away, or was Programmed and not served, before it was mended. They are
-// the same schedules for as long as nobody draws otherwise.
+// TestRegressionSeeds replays seeds that once violated an invariant. A seed reproduces its scenario
+// only as long as the sequence of random choices is unchanged.
 func TestWhatOnceBrokeHolds(t *testing.T) {
 	for seed, why := range map[uint64]string{
-		199:  "a new leader has not heard yet of a proxy that the copy doesn't know in a namespace",
-		2469: "the hub changes twice before a proxy asks, that has heard of the one before that a frontend ends",
-		3238: "an Address is adopted for a LoadBalancer that is missing, and the answer is lost",
-		3321: "a namespace was ending when the copy was made",
-		3356: "a namespace was ending when the copy was made, and its Tenant's agent is awaited",
-		4549: "the hub operator's own namespace was ending when the copy was made",
-		4967: "a namespace that took no report is made anew",
+		199:  "a new leader has not yet observed a proxy that the backup lacks in a namespace",
+		2469: "the hub changes twice before a proxy with a pending frontend removal verifies it",
+		3238: "the response is lost when an Address is adopted for a missing LoadBalancer",
+		3321: "a namespace is terminating in the backup",
+		3356: "a namespace is terminating in the backup, and recovery waits for its agent",
+		4549: "the hub operator's namespace is terminating in the backup",
+		4967: "a namespace that rejected ProxyReports is recreated",
 	} {
 		if r := run(t, simulation.Options{Seed: seed, Changes: true}); r.Broken != "" {
 			t.Errorf("seed %d (%s): %s", seed, why, r.Broken)
@@ -36,8 +36,9 @@ func TestWhatOnceBrokeHolds(t *testing.T) {
 	}
 }
 
-// TestPeopleBringMachinesThatAreWaitedFor plays a schedule at whose end targets serve whose Machine, without its hooks, is gone, and the only one
-// that stays isn't selected: all stands still until another one comes. It is the same schedule for as long as nobody draws otherwise.
+// TestOrphanedTargetsConverge replays a seed that ends with serving targets whose Machines are
+// gone, while the only remaining Machine is not selected. The operator must add a Machine to
+// unblock the manager. The scenario depends on the sequence of random choices.
 func TestPeopleBringMachinesThatAreWaitedFor(t *testing.T) {
 	if r := run(t, simulation.Options{Seed: 992, Machines: true}); r.Broken != "" {
 		t.Error(r.Broken)
@@ -57,6 +58,6 @@ func TestASeedReplays(t *testing.T) {
 		}})
 	}
 	if told[0] != told[1] || told[0] == "" {
-		t.Error("the same seed made two schedules")
+		t.Error("two runs with the same seed produced different or empty traces")
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// step lets time pass or something happen.
+// step advances the clock or runs one random action.
 func (w *World) step() {
 	w.refuse()
 	w.recur()
@@ -16,19 +16,19 @@ func (w *World) step() {
 	w.act()
 }
 
-// sleep lets time pass. Managers that run try for their Lease meanwhile, by timers of their own.
+// sleep advances the clock and then runs the managers' leader election timers.
 func (w *World) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 	for i := range w.mgrs {
 		if w.Tempers.Standstills && !w.calm && w.n(2) == 0 {
-			continue // What it does next may come before its timers.
+			continue // The manager may act before its timers fire.
 		}
 		w.mgrs[i].elect()
 	}
 }
 
-// act is one thing that happens.
+// act runs one random action.
 func (w *World) act() {
 	if w.Machines && w.actMachines() {
 		return
@@ -95,11 +95,11 @@ func (w *World) act() {
 		f := w.delayed[i]
 		w.delayed = append(w.delayed[:i], w.delayed[i+1:]...)
 		_, err := f()
-		w.trace("a late request runs: %v", err)
+		w.trace("delayed request arrives: %v", err)
 	}
 }
 
-// pump moves one watch of a link, or some of all.
+// pump advances a random subset of a link's watches.
 func (w *World) pump(l *link) {
 	all := w.n(3) == 0
 	for i, k := range l.kinds {
@@ -109,7 +109,7 @@ func (w *World) pump(l *link) {
 	}
 }
 
-// work has a manager reconcile one LoadBalancer or Address.
+// work runs one reconcile of a randomly chosen controller of m.
 func (w *World) work(m *manager) {
 	before, had := w.writer, w.heard
 	w.writer, w.heard = m, m.heard.clone()
@@ -129,7 +129,7 @@ func (w *World) work(m *manager) {
 	w.writer, w.heard = before, had
 }
 
-// interleave lets something else happen while a request is on its way.
+// interleave sometimes runs other actions while a request is in flight.
 func (w *World) interleave() {
 	if w.inside || w.calm || w.n(4) > 0 {
 		return

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// kind is a resource of the hub.
+// kind identifies an API resource in the hub.
 type kind int
 
 const (
@@ -67,31 +67,31 @@ func kindOf(o client.Object) kind {
 	case *unstructured.Unstructured:
 		return kindOfUnstructured(o)
 	}
-	panic(fmt.Sprintf("simulation: no kind of %T", o))
+	panic(fmt.Sprintf("simulation: unsupported type %T", o))
 }
 
-// event is a change of one object; gone: with the version of its deletion.
+// event is a watch event. For a deletion, gone is true and version is that of the deletion.
 type event struct {
 	version int64
 	object  client.Object
 	gone    bool
 }
 
-// server is the API server: one counter of versions, and a log of each
-// resource. What it holds is shared and never changed.
+// server simulates the API server with one resource version counter and an event log per resource.
+// Stored objects are shared and must not be modified.
 type server struct {
 	version int64
-	// uid is that of the namespace kube-system.
+	// uid is the UID of the kube-system namespace.
 	uid     string
 	objects [kinds]map[types.NamespacedName]client.Object
 	log     [kinds][]event
-	// floor: a watch from before it must list anew.
+	// floor holds the oldest resource version from which a watch can resume.
 	floor [kinds]int64
-	// refusing takes no report in these namespaces.
+	// rejectReports holds the namespaces in which ProxyReport writes are forbidden.
 	refusing map[string]bool
-	// writes are those of anything but Leases.
+	// writes counts the writes to all resources except Leases.
 	writes int
-	// observe is told of each change; now is nil for a deletion.
+	// observe is called for each change. now is nil for a deletion.
 	observe func(k kind, old, now client.Object)
 }
 
@@ -116,7 +116,7 @@ func (s *server) stamp(o client.Object) {
 	o.SetResourceVersion(strconv.FormatInt(s.version, 10))
 }
 
-// put stores o, which nobody else has.
+// put stores o and takes ownership of it.
 func (s *server) put(o client.Object) client.Object {
 	k := kindOf(o)
 	s.stamp(o)
@@ -144,7 +144,7 @@ func (s *server) drop(o client.Object) {
 
 func deepCopy(o client.Object) client.Object { return o.DeepCopyObject().(client.Object) }
 
-// list returns a resource's objects in order.
+// list returns a resource's objects, sorted by namespace and name.
 func (s *server) list(k kind) []client.Object {
 	out := make([]client.Object, 0, len(s.objects[k]))
 	for _, o := range s.objects[k] {
@@ -186,7 +186,7 @@ func (s *server) create(o client.Object) (client.Object, error) {
 	return s.put(o), nil
 }
 
-// update replaces an object, whole. A version or UID in it must be the present one.
+// update replaces a whole object. Its resource version and UID, if set, must match the stored ones.
 func (s *server) update(o client.Object) (client.Object, error) {
 	k := kindOf(o)
 	old := s.objects[k][keyOf(o)]
@@ -209,7 +209,7 @@ func (s *server) update(o client.Object) (client.Object, error) {
 		o.SetGeneration(old.GetGeneration() + 1)
 	}
 	if equality.Semantic.DeepEqual(old, o) {
-		return old, nil // it stays as it is, its version too
+		return old, nil // A no-op update keeps the resource version.
 	}
 	if o.GetDeletionTimestamp() != nil && len(o.GetFinalizers()) == 0 {
 		s.drop(o)
@@ -218,10 +218,10 @@ func (s *server) update(o client.Object) (client.Object, error) {
 	return s.put(o), nil
 }
 
-// takes says that it takes writes of a resource in a namespace.
+// admit simulates admission control for a write.
 func (s *server) takes(k kind, namespace string) error {
 	if k == reports && s.refusing[namespace] {
-		return apierrors.NewForbidden(k.resource(), namespace, errors.New("a policy forbids it"))
+		return apierrors.NewForbidden(k.resource(), namespace, errors.New("denied by an admission policy"))
 	}
 	return nil
 }
@@ -240,7 +240,7 @@ func specDiffers(a, b client.Object) bool {
 	return false
 }
 
-// remove deletes an object, or marks it where it has finalizers.
+// remove deletes an object, or sets its deletion timestamp if it has finalizers.
 func (s *server) remove(k kind, key types.NamespacedName, p *metav1.Preconditions) error {
 	old := s.objects[k][key]
 	switch {

@@ -4,7 +4,7 @@ import (
 	"time"
 )
 
-// settle stops all faults and waits for the end.
+// settle stops all faults, and verifies that the system converges and then stays idle.
 func (w *World) settle() {
 	w.trace("faults stop")
 	w.calm = true
@@ -40,17 +40,17 @@ func (w *World) settle() {
 			restless = 0
 		}
 		if restless > 20 {
-			w.broken("no rest: there is always something to be done")
+			w.broken("livelock: the components never become idle")
 		}
 		if i > 3 {
 			why = w.unfinished()
 		}
 	}
 	if why != "" {
-		w.broken("no end: %s", why)
+		w.broken("did not converge: %s", why)
 		return
 	}
-	for range 45 { // the longest pause of all
+	for range 45 { // Outlast the longest delay in any component.
 		w.round(time.Second)
 	}
 	writes := w.server.writes
@@ -58,14 +58,15 @@ func (w *World) settle() {
 		w.round(time.Second)
 	}
 	if n := w.server.writes - writes; n > 0 {
-		w.broken("%d writes at rest", n)
+		w.broken("got %d writes after convergence, want 0", n)
 	}
 	if why := w.unfinished(); why != "" {
-		w.broken("it didn't last: %s", why)
+		w.broken("did not stay converged: %s", why)
 	}
 }
 
-// round lets everybody do all that there is to do, then time pass. False: there was no end of it.
+// round runs all components until they are idle, and then advances the clock by d. It returns false
+// if they did not become idle.
 func (w *World) round(d time.Duration) (rested bool) {
 	for turns := 0; !rested && turns < 60; turns++ {
 		busy := false

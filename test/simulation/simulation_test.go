@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// schedules of a test that are played where FAIRLEAD_SIM_SCHEDULES doesn't say how many.
+	// schedules is the default number of schedules per test. FAIRLEAD_SIM_SCHEDULES overrides it.
 	schedules = 500
-	// ofMachines are those of control planes, more those in which their hub changes, or proxies check them.
+	// The default numbers of schedules for tests with Machines, without and with health checks.
 	ofMachines, more = 150, 100
-	// shards are played at once.
+	// shards is the number of schedules that run in parallel.
 	shards = 4
-	// within is how many schedules a planted bug may take to be found.
+	// maxSeedsPerBug is the number of schedules within which an injected bug must be detected.
 	within = 600
 )
 
-// number reads an environment variable.
+// envUint returns the value of an environment variable, or fallback if it is not set.
 func number(t *testing.T, name string, otherwise uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
@@ -38,50 +38,45 @@ func number(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// FAIRLEAD_SIM_SEED=n plays one schedule of a test and tells it; FAIRLEAD_SIM_BUG plants a bug.
-// FAIRLEAD_SIM_SCHEDULES=n plays that many, from seed FAIRLEAD_SIM_FROM on.
+// FAIRLEAD_SIM_SEED=n runs one schedule and logs its trace. FAIRLEAD_SIM_BUG injects a bug.
+// FAIRLEAD_SIM_SCHEDULES=n runs n schedules, starting at seed FAIRLEAD_SIM_FROM.
 
-// TestNothingIsLostInAnySchedule plays many, in a hub that stays the one that it is.
 func TestNothingIsLostInAnySchedule(t *testing.T) {
 	sum := play(t, simulation.Options{}, schedules)
 	if n := sum.schedules; n >= 100 && (sum.Programmed < n || sum.Freed < n/2 || sum.Drained < n/10) {
-		t.Error("too little happens for a judgement")
+		t.Error("the schedules produced too few events to exercise the invariants")
 	}
 }
 
-// TestAHubThatChangesTakesNothingAway plays hubs that are restored from older copies, or replaced by empty ones.
 func TestAHubThatChangesTakesNothingAway(t *testing.T) {
 	sum := play(t, simulation.Options{Changes: true}, schedules)
 	if n := sum.schedules; n >= 100 && (sum.Changed < n/3 || sum.Thawed < n/2 || sum.Kept < n/2 || sum.Programmed < n) {
-		t.Error("too little happens for a judgement")
+		t.Error("the schedules produced too few events to exercise the invariants")
 	}
 }
 
-// TestMachinesAreHeldWhileAnybodySends plays control planes: Machines that come and go, and LoadBalancers over them.
 func TestMachinesAreHeldWhileAnybodySends(t *testing.T) {
 	sum := play(t, simulation.Options{Machines: true}, ofMachines)
 	if n := sum.schedules; n >= 100 && (sum.Lifted < n/2 || sum.Gone < n) {
-		t.Error("too little happens for a judgement")
+		t.Error("the schedules produced too few events to exercise the invariants")
 	}
 }
 
-// TestMachinesStandStillWhileTheHubChanges plays control planes in hubs that are restored and replaced.
 func TestMachinesStandStillWhileTheHubChanges(t *testing.T) {
 	sum := play(t, simulation.Options{Machines: true, Checks: true, Changes: true}, more)
 	if n := sum.schedules; n >= 100 && (sum.Changed < n/3 || sum.Lifted < n/4 || sum.Gone < n/2) {
-		t.Error("too little happens for a judgement")
+		t.Error("the schedules produced too few events to exercise the invariants")
 	}
 }
 
-// TestMachinesAreCheckedWhileTheyComeAndGo plays control planes whose servers die and come back.
 func TestMachinesAreCheckedWhileTheyComeAndGo(t *testing.T) {
 	sum := play(t, simulation.Options{Machines: true, Checks: true}, more)
 	if n := sum.schedules; n >= 100 && (sum.Lifted < n/4 || sum.Gone < n) {
-		t.Error("too little happens for a judgement")
+		t.Error("the schedules produced too few events to exercise the invariants")
 	}
 }
 
-// summary is what happened in all schedules.
+// summary accumulates the results of all schedules.
 type summary struct {
 	sync.Mutex
 	simulation.Result
@@ -106,7 +101,7 @@ func (s *summary) add(r simulation.Result) {
 	}
 }
 
-// enough says that more broken schedules would say nothing new.
+// enough reports whether so many schedules have failed that the test should stop.
 func (s *summary) enough() bool {
 	s.Lock()
 	defer s.Unlock()
@@ -126,7 +121,7 @@ func play(t *testing.T, o simulation.Options, schedules uint64) *summary {
 	}
 	from, n := number(t, "FAIRLEAD_SIM_FROM", 0), number(t, "FAIRLEAD_SIM_SCHEDULES", schedules)
 	name, began := t.Name(), time.Now()
-	t.Run("played", func(t *testing.T) {
+	t.Run("shards", func(t *testing.T) {
 		for shard := range uint64(shards) {
 			t.Run(strconv.FormatUint(shard, 10), func(t *testing.T) {
 				t.Parallel()
@@ -141,12 +136,13 @@ func play(t *testing.T, o simulation.Options, schedules uint64) *summary {
 			})
 		}
 	})
-	t.Logf("%d schedules: Programmed %d times, %d addresses freed, %d members drained, hubs changed %d times, %d proxies thawed, %d frontends kept, %d rivals, %d Machines gone, %d hooks lifted; %.0f schedules a minute",
+	t.Logf("%d schedules: Programmed %d times, %d addresses released, %d targets drained, %d hub changes, %d proxies resynced, %d frontends kept, %d duplicate proxies, %d Machines deleted, %d hooks removed; %.0f schedules per minute",
 		sum.schedules, sum.Programmed, sum.Freed, sum.Drained, sum.Changed, sum.Thawed, sum.Kept, sum.Rivals, sum.Gone, sum.Lifted, float64(sum.schedules)/time.Since(began).Minutes())
 	return sum
 }
 
-// planted are the bugs that the judge must find: all that a Bug names. says is what it finds, where others would do too.
+// injectedBugs lists every Bug with the options that expose it. If want is set, the violation must
+// contain it.
 var planted = []struct {
 	simulation.Options
 	says string
@@ -176,7 +172,7 @@ var planted = []struct {
 	{Options: simulation.Options{Bug: simulation.OldWordCounts, Machines: true, Tempers: simulation.Tempers{Swings: true}}},
 	{Options: simulation.Options{Bug: simulation.ChecksIgnored, Machines: true, Checks: true}},
 	{Options: simulation.Options{Bug: simulation.FailuresNotReported, Machines: true, Checks: true}},
-	{Options: simulation.Options{Bug: simulation.FrozenUnheard, Machines: true, Changes: true}, says: "serves on what it had before the hub changed"},
+	{Options: simulation.Options{Bug: simulation.FrozenUnheard, Machines: true, Changes: true}, says: "is frozen after a hub change"},
 	{Options: simulation.Options{Bug: simulation.VersionsRunAhead}},
 	{Options: simulation.Options{Bug: simulation.HeldNotSaid, Tempers: simulation.Tempers{Refusals: true}}},
 	{Options: simulation.Options{Bug: simulation.SilentByCache, Tempers: simulation.Tempers{Late: "leases"}}},
@@ -196,12 +192,12 @@ func TestPlantedBugsAreFound(t *testing.T) {
 					continue
 				}
 				sound := o.Options
-				if sound.Bug = simulation.None; run(t, sound).Broken == "" { // Else it is no find of this bug's.
+				if sound.Bug = simulation.None; run(t, sound).Broken == "" { // The seed must pass without the bug.
 					t.Logf("seed %d: %s", o.Seed, r.Broken)
 					return
 				}
 			}
-			t.Error("nobody noticed")
+			t.Error("no schedule detected the injected bug")
 		})
 	}
 }

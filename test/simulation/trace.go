@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// tell traces a change.
+// traceWrite logs a write to the API server.
 func (w *World) tell(k kind, old, now client.Object) {
 	if w.Log == nil {
 		return
@@ -33,15 +33,15 @@ func (w *World) tell(k kind, old, now client.Object) {
 			}
 		}
 		for _, t := range o.Status.Targets {
-			w.trace("LB %s has %s as its target: %s %s %s", keyOf(o), t.Name, t.State, t.Reason, t.Message)
+			w.trace("LB %s target %s: %s %s %s", keyOf(o), t.Name, t.State, t.Reason, t.Message)
 		}
-		w.trace("LB %s %s gen %d ports %s wants %v deleting %v fin %v: %s %v", keyOf(o), o.UID, o.Generation, describePorts(o), o.Spec.Addresses, o.DeletionTimestamp != nil, o.Finalizers, said, o.Status.Addresses)
+		w.trace("LB %s %s generation=%d ports=%s requested=%v deleting=%v finalizers=%v: %s %v", keyOf(o), o.UID, o.Generation, describePorts(o), o.Spec.Addresses, o.DeletionTimestamp != nil, o.Finalizers, said, o.Status.Addresses)
 	case *v1alpha1.Address:
 		w.trace("Address %s %s %s %v", o.Name, o.UID, o.Spec.Phase, o.Spec.Holders)
 	case *v1alpha1.Proxy:
-		w.trace("Proxy %s %s %s through %v reports %s held %v fenced %v hub changed %v epoch %d seq %d", o.Name, o.Status.Boot, o.Status.Phase, o.Status.AppliedResourceVersions, o.Status.Reports, o.Status.Held, o.Spec.Fenced != nil, hubChanged(o), o.Status.Epoch, o.Status.Seq)
+		w.trace("Proxy %s %s %s applied=%v reportVersion=%s unconfirmed=%v fenced=%v hubChanged=%v epoch=%d sequence=%d", o.Name, o.Status.Boot, o.Status.Phase, o.Status.AppliedResourceVersions, o.Status.Reports, o.Status.Held, o.Spec.Fenced != nil, hubChanged(o), o.Status.Epoch, o.Status.Seq)
 	case *v1alpha1.ProxyReport:
-		w.trace("Report %s/%s %s refused %d addresses %v members %v serves %v %v", o.Namespace, o.Name, o.Boot, len(o.Refused), o.Addresses, o.Members, o.Serves, o.ServesMissing)
+		w.trace("ProxyReport %s/%s %s rejected=%d addresses=%v targets=%v claims=%v orphanedClaims=%v", o.Namespace, o.Name, o.Boot, len(o.Refused), o.Addresses, o.Members, o.Serves, o.ServesMissing)
 	case *v1alpha1.TargetGroup:
 		w.trace("TargetGroup %s %s %v: %v", keyOf(o), o.UID, o.Spec.Targets, o.Status.Targets)
 	case *unstructured.Unstructured:

@@ -14,45 +14,47 @@ const (
 	className = "edge"
 	poolSize  = 2
 	hosts     = 3
-	services  = 3 // a namespace
+	services  = 3 // per namespace
 )
 
 var namespaces = []string{"blue", "red"}
 
-// Options of a run.
+// Options configures a run.
 type Options struct {
 	Seed uint64
 	Bug  Bug
-	// Changes has the hub restored from older copies, and replaced.
+	// HubChanges enables restores and replacements of the hub.
 	Changes bool
-	// Machines has the hub operator's namespace have control planes: Machines, and LoadBalancers over them.
+	// Machines adds control plane Machines, and LoadBalancers that select them, to the hub operator's
+	// namespace.
 	Machines bool
-	// Checks has LoadBalancers check Machines, whose servers die and come back.
+	// Checks enables health checks of Machines, and makes their servers fail and recover.
 	Checks bool
-	// Tempers are what the schedule has much of, besides what its seed draws.
+	// Stress adds faults to those that the seed selects.
 	Tempers Tempers
-	// Steps under faults, before they stop.
+	// Steps is the number of steps to run before faults stop.
 	Steps int
-	// Log gets a line for each change, if it is set.
+	// Log, if set, receives one line for each change.
 	Log func(format string, args ...any)
 }
 
-// Result of a run.
+// Result is the outcome of a run.
 type Result struct {
-	// Broken is what the judge found; empty: nothing.
+	// Violation describes the first invariant violation, or is empty.
 	Broken string
-	// Counts of what happened, so that a test can tell that something did.
+	// These counters let tests verify that a run exercised the system.
 	Programmed, Freed, Drained, Steps int
-	// Changed counts how often the hub became another, Thawed the proxies that followed it again after they were frozen, and
-	// Kept the frontends that were wanted on through it.
+	// Changed counts hub restores and replacements, Resynced the frozen proxies that recovered, and
+	// Kept the frontends that had to survive a hub change.
 	Changed, Thawed, Kept int
-	// Rivals are second processes of a proxy's name.
+	// Duplicates counts the proxies started with a duplicate name.
 	Rivals int
-	// Gone are Machines that Cluster API let go, Lifted the hooks that were lifted by proof.
+	// Gone counts completed Machine deletions, and HooksRemoved the hooks removed after a confirmed
+	// drain.
 	Gone, Lifted int
 }
 
-// World is everything in one schedule.
+// World holds the state of one simulation run.
 type World struct {
 	Options
 	random *rand.Rand
@@ -63,18 +65,19 @@ type World struct {
 
 	temper  temper
 	delayed []func() (client.Object, error)
-	// calm: faults have stopped.
+	// faultsOff is true while fault injection is disabled.
 	calm bool
-	// incarnation counts how often the hub has become another.
+	// incarnation counts the restores and replacements of the hub.
 	incarnation int
 	change      *change
-	// past are the hubs that were, each as it stood last, by incarnation.
+	// past holds the final state of each earlier hub, indexed by incarnation.
 	past []*server
-	// copies that people keep of the hub, the newest last.
+	// backups holds the hub's backups, oldest first.
 	copies []hubCopy
-	// restoring is what a person says of the pool.
+	// restoring is spec.restoring of the address pool.
 	restoring bool
-	// working counts reconciles in which the API server is asked; inside: something else happens meanwhile.
+	// working counts the reconciles in progress. interleaving is true while other actions run in the
+	// middle of a request.
 	working int
 	inside  bool
 
@@ -82,10 +85,11 @@ type World struct {
 
 	quarantine time.Duration
 	renewed    map[string]time.Time
-	// returned is the version of the Lease that ended a proxy's silence.
+	// returned holds, for each proxy, the resource version of the first renewal after its Lease last
+	// expired.
 	returned map[string]int64
 	writer   *manager
-	// heard is what writer had heard when it began to judge.
+	// proxyView is writer's view of the proxies at the start of its reconcile.
 	heard  heard
 	result Result
 }
@@ -93,18 +97,19 @@ type World struct {
 func (w *World) has(b Bug) bool { return w.Bug == b }
 func (w *World) n(k int) int    { return w.random.IntN(k) }
 
-// faulty says that this request meets a fault.
+// faulty randomly decides whether a request fails.
 func (w *World) faulty() bool { return !w.calm && w.temper.fault > 0 && w.n(w.temper.fault) == 0 }
 
-// broken notes what must not be; the first counts.
+// failf records an invariant violation. Only the first one is kept.
 func (w *World) broken(format string, args ...any) {
 	if w.result.Broken == "" {
 		w.result.Broken = fmt.Sprintf(format, args...)
-		w.trace("BROKEN %s", w.result.Broken)
+		w.trace("VIOLATION %s", w.result.Broken)
 	}
 }
 
-// Run plays one schedule. It must be called in a synctest bubble: its clock is fake, and starts anew in each.
+// Run simulates one schedule. It needs a fake clock, so each call must be in its own synctest
+// bubble.
 func Run(o Options) Result {
 	w := &World{Options: o, random: rand.New(rand.NewPCG(o.Seed, 5)), server: newServer(), renewed: map[string]time.Time{}, returned: map[string]int64{}}
 	w.server.observe = w.observe
@@ -147,7 +152,7 @@ func (w *World) begin() {
 	w.warmUp()
 }
 
-// warmUp has something be served, which what comes can take away.
+// warmUp creates load balancers without faults, so that later faults have traffic to disrupt.
 func (w *World) warmUp() {
 	w.calm = true
 	for _, a := range w.agents {

@@ -13,41 +13,45 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// membership is what the world knows of Machines behind LoadBalancers.
+// machineState tracks the Machines behind LoadBalancers.
 type membership struct {
-	// hookTypes are by what each LoadBalancer holds its Machines.
+	// hookTypes holds the type of Machine deletion hook that each LoadBalancer uses.
 	hookTypes map[string]clusterv1.HookType
-	// nodeDrained are Machines whose node Cluster API has drained.
+	// nodeDrained holds the Machines whose Node Cluster API has drained.
 	nodeDrained map[types.UID]bool
-	// addressed counts the addresses that Machines got.
+	// addressed counts the addresses assigned to Machines.
 	addressed int
-	// down are the addresses whose server doesn't serve.
+	// down holds the addresses of Machines whose server is down.
 	down map[string]bool
-	// released are those to which nobody may send: it was proven. unhooked are those whose hook is off by a way out, or by hand.
+	// released holds the Machines that are confirmed drained and must get no traffic. unhooked holds
+	// those whose hook was removed, for example manually or after a timeout.
 	released, unhooked map[pair]bool
-	// leaves is since when a Machine is to leave.
+	// leaves records when each Machine's removal was requested.
 	leaves map[types.UID]leaving
-	// meantUntil counts the writes up to which somebody wanted a Machine out.
+	// removalRequestedAt holds the server's write count at the last time that each Machine was known
+	// to be deleted, disabled or deselected.
 	meantUntil map[types.UID]int
-	// clusterLeft counts those up to which the Cluster was being deleted, or missing.
+	// clusterDeletedAt is the server's write count at the last time that the Cluster was terminating
+	// or missing.
 	clusterLeft int
-	// mislaid are Machines of a hub that was replaced, which people bring back.
+	// toRestore holds the Machines of a replaced hub that the operator has yet to recreate.
 	mislaid []*unstructured.Unstructured
-	// by is who wrote, where that is a round of the members' reconciler.
+	// origin is the targetsync reconcile that issued the current write, or nil.
 	by *deciding
 }
 
-// pair is a Machine of a LoadBalancer.
+// pair identifies a Machine as the target of one LoadBalancer.
 type pair struct{ loadBalancer, uid string }
 
-// leaving is since when a Machine is to leave, and since when it is not to any more; zero: it is.
+// removal records when a Machine's removal was requested and, unless zero, when it was canceled.
 type leaving struct{ leaves, stays time.Time }
 
 func newMembership() membership {
 	return membership{down: map[string]bool{}, nodeDrained: map[types.UID]bool{}, released: map[pair]bool{}, unhooked: map[pair]bool{}, leaves: map[types.UID]leaving{}, meantUntil: map[types.UID]int{}}
 }
 
-// decided notes, while a write runs, by what round it was decided.
+// withOrigin wraps write so that World.origin names the reconcile that issued it, even if the write
+// is delayed.
 func (m *manager) decided(write func() (client.Object, error)) func() (client.Object, error) {
 	by := m.deciding
 	if by == nil {
@@ -61,7 +65,7 @@ func (m *manager) decided(write func() (client.Object, error)) func() (client.Ob
 	}
 }
 
-// judgeMachine sees what is written to a Machine.
+// checkMachine checks the invariants on a write to a Machine.
 func (w *World) judgeMachine(old, now client.Object) {
 	next, _ := now.(*unstructured.Unstructured)
 	if next == nil {
@@ -85,14 +89,14 @@ func (w *World) judgeMachine(old, now client.Object) {
 		switch {
 		case has && !out:
 			delete(w.unhooked, p)
-			delete(w.released, p) // It is to be sent to again, or may be.
+			delete(w.released, p) // The Machine may receive traffic again.
 		case has:
 			delete(w.unhooked, p)
 		case had:
 			w.unhooked[p] = true
 		}
 		switch {
-		case w.by == nil: // people mean it
+		case w.by == nil: // Manual changes are always allowed.
 		case w.judgeState(next, name, was, state):
 		case out && was != state:
 			w.released[p] = true
@@ -101,12 +105,13 @@ func (w *World) judgeMachine(old, now client.Object) {
 			}
 			w.judgeReleased(p)
 		case had && !has && !out && !w.wayOut(before, name):
-			w.broken("the hook of %s is lifted from Machine %s, which is %q, and nothing says that it may be", name, next.GetName(), state)
+			w.broken("the hook of %s was removed too early from Machine %s in state %q", name, next.GetName(), state)
 		}
 	}
 }
 
-// judgeLeaving notes since when a Machine is to leave. That it was not for less than a minute, nobody may have seen.
+// trackRemoval records when a Machine was deleted or deselected. It ignores cancellations shorter
+// than a minute, because the manager may not have observed them.
 func (w *World) judgeLeaving(m *unstructured.Unstructured) {
 	uid := m.GetUID()
 	since, known := w.leaves[uid]
@@ -121,11 +126,11 @@ func (w *World) judgeLeaving(m *unstructured.Unstructured) {
 	}
 }
 
-// wayOut says that a hook may be lifted whoever sends.
+// mayForceUnhook reports whether the manager may remove a hook while proxies still use the Machine.
 func (w *World) wayOut(m *unstructured.Unstructured, name string) bool {
 	l := w.by.lb
 	if l == nil || l.DeletionTimestamp != nil {
-		return true // It goes, or is gone.
+		return true
 	}
 	deleting := m.GetDeletionTimestamp() != nil
 	if c := w.server.objects[clusterKind][clusterKey]; c == nil || c.GetDeletionTimestamp() != nil || w.clusterLeft >= w.by.writes {
@@ -139,7 +144,8 @@ func (w *World) wayOut(m *unstructured.Unstructured, name string) bool {
 	return known && time.Since(since.leaves) >= shared.MaxWait && (shared.Release || m.GetLabels()[poolLabel] == "") && !w.places(name, string(m.GetUID()))
 }
 
-// places says that a TargetGroup of a LoadBalancer has a target serve.
+// hasServingTarget reports whether a TargetGroup of the named LoadBalancer lists the target as not
+// draining.
 func (w *World) places(name, uid string) bool {
 	for _, o := range w.server.objects[targetGroups] {
 		if g := o.(*v1alpha1.TargetGroup); madeFor(g) == name && serving(g, uid) {
@@ -153,7 +159,7 @@ func serving(g *v1alpha1.TargetGroup, uid string) bool {
 	return slices.ContainsFunc(g.Spec.Targets, func(t v1alpha1.Target) bool { return t.UID == uid && t.State != v1alpha1.TargetDraining })
 }
 
-// judgeReleased holds that nobody sends to a Machine, or has a connection of it open.
+// checkReleased verifies that no host has open connections to a Machine or sends it new ones.
 func (w *World) judgeReleased(p pair) {
 	for _, h := range w.hosts {
 		if !h.on || h.fenced || h.doubled || w.unknowable(h) {
@@ -163,15 +169,16 @@ func (w *World) judgeReleased(p pair) {
 			continue
 		}
 		if n := w.openTo(h, operatorName, p.loadBalancer, p.uid); n > 0 {
-			w.broken("%s has removed Machine %s, and %s has %d connections to it", p.loadBalancer, p.uid, h.name, n)
+			w.broken("%s has removed Machine %s, but %s has %d connections to it", p.loadBalancer, p.uid, h.name, n)
 		}
 		if h.plane.sends(operatorName, p.loadBalancer, p.uid) {
-			w.broken("%s has removed Machine %s, and %s sends it new connections", p.loadBalancer, p.uid, h.name)
+			w.broken("%s has removed Machine %s, but %s sends it new connections", p.loadBalancer, p.uid, h.name)
 		}
 	}
 }
 
-// judgePlaced sees what is written to a TargetGroup: who is drained, and who is to get traffic again.
+// checkTargetChanges verifies that a TargetGroup write drains or reactivates Machines only when
+// that is safe.
 func (w *World) judgePlaced(before, g *v1alpha1.TargetGroup) {
 	name := madeFor(g)
 	if name == "" {
@@ -184,24 +191,24 @@ func (w *World) judgePlaced(before, g *v1alpha1.TargetGroup) {
 		m := w.machine(types.UID(t.UID))
 		switch serves := t.State != v1alpha1.TargetDraining; {
 		case serves && w.released[pair{name, t.UID}] && (m == nil || m.GetDeletionTimestamp() != nil):
-			w.broken("%s has Machine %s serve again, whose hook was lifted", name, t.Name)
+			w.broken("%s reactivated Machine %s after its hook was removed", name, t.Name)
 		case serves:
 			delete(w.released, pair{name, t.UID})
 		case before == nil || before.UID != g.UID || !serving(before, t.UID) || m == nil || w.by == nil:
 		case w.inferred(m) && w.meantUntil[m.GetUID()] < w.by.writes && !slices.ContainsFunc(g.Spec.Targets, w.by.mayServe):
-			w.broken("%s drains Machine %s, which is updated in place, and no other one serves", name, t.Name)
+			w.broken("%s drained Machine %s for an in-place update while no other Machine is serving", name, t.Name)
 		case w.by.lone[t.UID] && w.standing(w.by.m, name, w.by.lb, before).lone[t.UID]:
-			w.broken("%s drains Machine %s, the last active one, while another is on its way", name, t.Name)
+			w.broken("%s drained the last active Machine %s before its replacement was ready", name, t.Name)
 		}
 	}
 }
 
-// inferred says that nobody has asked for a Machine to be taken out, but that it is updated in place.
+// onlyUpdating reports whether an in-place update is the only reason to drain the Machine.
 func (w *World) inferred(m *unstructured.Unstructured) bool {
 	return conditionOf(m, "Updating") == "True" && !w.meant(m)
 }
 
-// meant says that somebody has asked for it.
+// removalRequested reports whether the Machine is deleted, disabled or no longer selected.
 func (w *World) meant(m *unstructured.Unstructured) bool {
 	return m.GetDeletionTimestamp() != nil || disabled(m) || m.GetLabels()[poolLabel] == ""
 }
@@ -211,7 +218,8 @@ func disabled(m *unstructured.Unstructured) bool {
 	return is
 }
 
-// judgeMembers holds each moment: nobody sends to whom was removed, nor to whom no hook holds.
+// checkMachineTraffic verifies that no host sends traffic to a Machine that was removed or lacks
+// its deletion hook.
 func (w *World) judgeMembers() {
 	if !w.Machines {
 		return
@@ -231,7 +239,7 @@ func (w *World) judgeMembers() {
 			}
 			for _, h := range w.hosts {
 				if h.on && !h.fenced && !h.doubled && (w.change == nil || h.aligned == w.incarnation) && h.plane.sends(operatorName, name, p.uid) {
-					w.broken("%s sends to Machine %s for %s, whose hook doesn't hold it", h.name, o.GetName(), name)
+					w.broken("%s sends traffic to Machine %s, which lacks the deletion hook of %s", h.name, o.GetName(), name)
 				}
 			}
 		}

@@ -10,10 +10,11 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// maxWaits are drawn for LoadBalancers: some pass while a proxy is out of reach, some don't.
+// maxWaits are the maxWait values to choose from. Only the shorter one tends to expire while a
+// proxy is unreachable.
 var maxWaits = []time.Duration{20 * time.Second, 2 * time.Minute}
 
-// drawMachines draws by what each LoadBalancer holds its Machines.
+// drawHookTypes picks a random Machine hook type for each LoadBalancer.
 func (w *World) drawMachines() {
 	w.hookTypes = map[string]clusterv1.HookType{}
 	for _, name := range controlNames {
@@ -21,7 +22,7 @@ func (w *World) drawMachines() {
 	}
 }
 
-// operate is what people, and what they run, do with Machines.
+// operate makes one random change to the Cluster, its Machines or their LoadBalancers.
 func (w *World) operate() {
 	all := w.machines()
 	c := w.server.objects[clusterKind][clusterKey]
@@ -52,7 +53,7 @@ func (w *World) operate() {
 	case 4:
 		if c != nil && (paused(c) || w.n(2) == 0) {
 			w.writeAsPerson(c, annotated(clusterv1.PausedAnnotation))
-			w.trace("Cluster paused, or no longer")
+			w.trace("Cluster pause is toggled")
 		}
 		return
 	case 5:
@@ -106,7 +107,8 @@ func (w *World) operate() {
 	}
 }
 
-// mishap is what goes wrong with a Machine: its hooks are taken off by hand, it is found to be dead, or let go by force.
+// injectMachineFault removes a Machine's hooks manually, remediates it as unhealthy, or
+// force-deletes it.
 func (w *World) mishap(m *unstructured.Unstructured) {
 	switch w.n(3) {
 	case 0:
@@ -130,11 +132,12 @@ func (w *World) mishap(m *unstructured.Unstructured) {
 			m = w.server.objects[machineKind][keyOf(m)].(*unstructured.Unstructured)
 		}
 		w.writeAsPerson(m, func(o *unstructured.Unstructured) { o.SetFinalizers(nil) })
-		w.trace("Machine %s is let go by force", m.GetName())
+		w.trace("Machine %s is force-deleted", m.GetName())
 	}
 }
 
-// tidy has people end what keeps Machines as they are: once faults have stopped nobody may wait for a person.
+// unblockMachines performs the manual steps that Machines need in order to converge after faults
+// stop.
 func (w *World) tidy() {
 	if !w.Machines || !w.calm {
 		return
@@ -159,13 +162,13 @@ func (w *World) tidy() {
 	}
 	switch {
 	case w.orphaned():
-		w.addMachine(mostMachines + 1) // all others may be held until it is there
+		w.addMachine(mostMachines + 1) // Hooks may block all other Machines until this one exists.
 	case !stays:
 		w.addMachine(mostMachines)
 	}
 }
 
-// orphaned says that a LoadBalancer waits for another Machine.
+// orphaned reports whether any LoadBalancer has lost all its Machines and waits for a new one.
 func (w *World) orphaned() bool { return slices.ContainsFunc(controlNames, w.orphanedOf) }
 
 func paused(o interface{ GetAnnotations() map[string]string }) bool {
@@ -173,7 +176,7 @@ func paused(o interface{ GetAnnotations() map[string]string }) bool {
 	return is
 }
 
-// warmUpMachines has control planes be there.
+// warmUpMachines creates the initial Machines and their LoadBalancers.
 func (w *World) warmUpMachines() {
 	if !w.Machines {
 		return
@@ -186,7 +189,7 @@ func (w *World) warmUpMachines() {
 	}
 }
 
-// actMachines is one thing that happens to Machines, at times. False: none did.
+// actMachines occasionally runs one action that concerns Machines, and reports whether it did.
 func (w *World) actMachines() bool {
 	switch x := w.n(1000); {
 	case x < 2*w.temper.users:

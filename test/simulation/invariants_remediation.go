@@ -8,13 +8,14 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// finding is a target as its TargetGroup had it.
+// targetRef identifies a target by its index in a snapshot of its TargetGroup.
 type finding struct {
 	group *v1alpha1.TargetGroup
 	at    int
 }
 
-// finds are the Machines of a LoadBalancer, by their UIDs, of which a manager knows that a live proxy sends to them and finds them well.
+// healthyMachines returns, by UID, the Machines of the named LoadBalancer that at least one live
+// proxy has reported to m as healthy.
 func (m *manager) finds(name string) map[string]finding {
 	out := map[string]finding{}
 	for _, o := range m.w.server.list(targetGroups) {
@@ -31,7 +32,8 @@ func (m *manager) finds(name string) map[string]finding {
 	return out
 }
 
-// confirms says that it is so yet. Where hubs change nobody knows.
+// seesHealthy reports whether m knows of a live proxy that finds the target healthy. It returns
+// false after a hub change, when reports may be stale.
 func (m *manager) confirms(x finding) bool {
 	if m.w.change != nil {
 		return false
@@ -46,7 +48,8 @@ func (m *manager) confirms(x finding) bool {
 	}}, all).Healthy > 0
 }
 
-// disturb notes that another than the round that writes has changed a TargetGroup: what other rounds found of it may be of another time.
+// invalidateHealth is called when a TargetGroup of the named LoadBalancer is written. It discards
+// the health recorded for concurrent reconciles, which may now be stale.
 func (w *World) disturb(name string) {
 	for _, m := range w.mgrs {
 		if d := m.deciding; d != nil && d != w.by && d.name == name {
@@ -55,8 +58,8 @@ func (w *World) disturb(name string) {
 	}
 }
 
-// wellThroughout says that the round which writes knew, from its beginning, that a live proxy finds a Machine well: then it doesn't matter who
-// calls the Machine dead.
+// healthyThroughout reports whether a live proxy found the Machine healthy both at the start of the
+// writing reconcile and now. That overrides a failed MachineHealthCheck.
 func (w *World) wellThroughout(uid string) bool {
 	x, was := w.by.found[uid]
 	return was && w.by.m.confirms(x)

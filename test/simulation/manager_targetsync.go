@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// newMembers makes the product's reconciler of Machines.
+// setUpTargetSync creates the production reconciler that syncs Machines to targets.
 func (m *manager) newMembers(cached client.Client, live client.Reader) {
 	m.link.kinds = append(m.link.kinds, machineKind, clusterKind)
 	quiet := slog.New(slog.DiscardHandler)
@@ -38,7 +38,7 @@ func (m *manager) newMembers(cached client.Client, live client.Reader) {
 	m.members.Watches(rules.Machines, machineGVK)
 }
 
-// asked are the proxies that may send to a TargetGroup's targets.
+// proxiesFor returns the proxies that may send traffic to a TargetGroup's targets.
 func (m *manager) asked(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
 	all, err := m.groups.Proxies(ctx, g)
 	if m.w.has(OneProxyAsked) && len(all) > 1 {
@@ -59,7 +59,7 @@ func (m *manager) asked(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Pr
 	return all, err
 }
 
-// forgetOpen takes what drains for gone.
+// forgetOpen returns a copy of p that reports the namespace's draining targets as gone.
 func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 	r := p.Reports[namespace]
 	if r == nil {
@@ -76,25 +76,25 @@ func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 	return &forged
 }
 
-// deciding is what a round of the members' reconciler begins with.
+// reconcileSnapshot is the state at the start of a targetsync reconcile.
 type deciding struct {
-	// lb as the cache has it; nil: it hasn't.
+	// lb is the cached LoadBalancer, or nil.
 	lb *clusterv1.LoadBalancer
-	// writes counts those that the server had taken.
+	// writes is the server's write count.
 	writes int
 	m      *manager
-	// name of the LoadBalancer.
+	// name is the name of the LoadBalancer.
 	name string
-	// frozen is a proxy that the manager knew to serve on what it had before the hub changed; "": none.
+	// frozen names a proxy that the manager knew to be frozen after a hub change, or is empty.
 	frozen string
 	standing
-	// orphaned: targets serve, and none of their Machines is there, nor another one that stays.
+	// orphaned is true if the LoadBalancer had serving targets but no Machines.
 	orphaned bool
-	// found are the Machines that it found to be well.
+	// found holds the Machines that at least one live proxy reported as healthy.
 	found map[string]finding
 }
 
-// workMembers has the Machines of one LoadBalancer reconciled. False: there is none.
+// workTargetSync reconciles the Machines of one queued LoadBalancer, and reports whether it did.
 func (m *manager) workMembers() bool {
 	if m.members == nil {
 		return false
@@ -107,7 +107,7 @@ func (m *manager) workMembers() bool {
 	}))
 }
 
-// wakeMembers has LoadBalancers looked at, as the product's watches do.
+// enqueueTargetSync enqueues the LoadBalancers that an event affects, like the production watches.
 func (m *manager) wakeMembers(k kind, before, o client.Object) {
 	if m.members == nil {
 		return
@@ -143,7 +143,7 @@ func (m *manager) wakeMembers(k kind, before, o client.Object) {
 
 // machineCache reads Machines from a manager's cache.
 type machineCache struct {
-	client.Reader // what is not below is not used
+	client.Reader // Unimplemented methods panic.
 	m             *manager
 }
 
@@ -152,7 +152,7 @@ func (c machineCache) List(_ context.Context, list client.ObjectList, opts ...cl
 	o.ApplyOptions(opts)
 	l, ok := list.(*unstructured.UnstructuredList)
 	if !ok {
-		return fmt.Errorf("simulation: nobody should list %T", list)
+		return fmt.Errorf("simulation: unexpected list of %T", list)
 	}
 	for _, key := range sortedKeys(c.m.cache[machineKind]) {
 		if key.Namespace == o.Namespace {
@@ -162,7 +162,7 @@ func (c machineCache) List(_ context.Context, list client.ObjectList, opts ...cl
 	return nil
 }
 
-// List lists Machines and TargetGroups from the API server itself.
+// List lists Machines or TargetGroups from the API server.
 func (r *liveReader) List(_ context.Context, list client.ObjectList, opts ...client.ListOption) error {
 	var o client.ListOptions
 	o.ApplyOptions(opts)
@@ -177,7 +177,7 @@ func (r *liveReader) List(_ context.Context, list client.ObjectList, opts ...cli
 	}
 	l, ok := list.(*unstructured.UnstructuredList)
 	if !ok {
-		return fmt.Errorf("simulation: nobody should list %T", list)
+		return fmt.Errorf("simulation: unexpected list of %T", list)
 	}
 	all, err := r.m.link.list(machineKind)
 	for _, x := range all {
@@ -188,7 +188,7 @@ func (r *liveReader) List(_ context.Context, list client.ObjectList, opts ...cli
 	return err
 }
 
-// kindOfUnstructured is the resource of an object of Cluster API.
+// kindOfUnstructured returns the kind of a Cluster API object.
 func kindOfUnstructured(o *unstructured.Unstructured) kind {
 	if o.GetKind() == machineGVK.Kind {
 		return machineKind
@@ -196,7 +196,7 @@ func kindOfUnstructured(o *unstructured.Unstructured) kind {
 	return clusterKind
 }
 
-// madeFor is the LoadBalancer that a TargetGroup was made for, from Machines; "": none.
+// ownerOf returns the name of the LoadBalancer from whose Machines g was generated, or "".
 func madeFor(g *v1alpha1.TargetGroup) string {
 	if g.Labels[v1alpha1.LabelGeneratedFrom] != string(rules.Machines) {
 		return ""

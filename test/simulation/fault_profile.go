@@ -2,16 +2,16 @@ package simulation
 
 import "time"
 
-// temper is what one schedule has much of, and what it lacks. Schedules that each have all faults, equally often, are much alike: most
-// never come to what needs quiet before the storm, or one fault for long.
+// faultProfile sets the fault rates of one schedule. The rates vary by seed because some bugs only
+// appear after a quiet period or during a long-lasting fault.
 type temper struct {
-	// fault is one of how many requests; 0: none.
+	// fault makes one in this many requests fail. Zero disables request failures.
 	fault int
-	// users and chaos are shares of what happens, in thousandths.
+	// users and chaos are the numbers of user changes and injected faults per 1,000 actions.
 	users, chaos int
-	// pauses are what time passes by.
+	// pauses holds the durations by which the clock may advance.
 	pauses []time.Duration
-	// spared are the kinds of chaos that don't happen.
+	// disabled marks the kinds of fault that are never injected.
 	spared [chaosKinds]bool
 }
 
@@ -31,27 +31,28 @@ func (w *World) drawTemper() {
 	}
 }
 
-// Tempers have what is rare happen often.
+// Stress makes selected rare events frequent.
 type Tempers struct {
-	// Late is a resource of which managers hear late, by its plural name; empty: none.
+	// Late is the plural name of a resource whose events reach managers late, or empty.
 	Late string
-	// Standstills has managers stand still between a look and a write, and go on before they look at their Lease.
+	// Stalls pauses managers between the leadership check and a write, and lets them resume before
+	// their election timers fire.
 	Standstills bool
-	// Refusals has namespaces take no reports for a while.
+	// RejectedReports temporarily forbids ProxyReport writes in a namespace.
 	Refusals bool
-	// Endings has namespaces end as soon as the hub was restored.
+	// NamespaceDeletions deletes namespaces right after a hub restore.
 	Endings bool
-	// Restores has the hub restored again and again.
+	// Restores restores the hub repeatedly.
 	Restores bool
-	// Failures has one of three requests fail.
+	// Failures makes one in three requests fail.
 	Failures bool
-	// Starts has processes of proxies start anew again and again, and often hear of one resource late.
+	// Restarts restarts proxies repeatedly, often with one delayed watch.
 	Starts bool
-	// Swings has people disable Machines, and have them back, again and again.
+	// Flapping disables and re-enables Machines repeatedly.
 	Swings bool
 }
 
-// delay has a manager hear late of what the tempers name.
+// delay randomly delays m's watch of the resource that Stress.Late names.
 func (w *World) delay(m *manager) {
 	if w.Tempers.Late == "" || w.calm || w.n(4) > 0 {
 		return
@@ -63,7 +64,7 @@ func (w *World) delay(m *manager) {
 	}
 }
 
-// standstills are one of how many writes.
+// stallOdds returns n such that one in n manager writes stalls.
 func (w *World) standstills() int {
 	if w.Tempers.Standstills {
 		return 6
@@ -71,7 +72,7 @@ func (w *World) standstills() int {
 	return 60
 }
 
-// refuse has a namespace take no reports, or take them again, where the tempers have that happen often.
+// stressReports toggles the rejection of ProxyReports if Stress.RejectedReports is set.
 func (w *World) refuse() {
 	if w.Tempers.Refusals && !w.inside && w.n(30) == 0 {
 		ns := namespaces[w.n(len(namespaces))]
@@ -79,7 +80,7 @@ func (w *World) refuse() {
 	}
 }
 
-// recur has the hub change, or a process start anew, where the tempers have that happen often.
+// applyStress injects the Machine flapping, proxy restarts and hub restores that Stress enables.
 func (w *World) recur() {
 	w.swing()
 	if w.Tempers.Starts && !w.inside && w.n(40) == 0 {
@@ -87,7 +88,7 @@ func (w *World) recur() {
 			h.die(false)
 			h.start()
 			h.lag()
-			w.trace("%s starts anew as %s", h.name, h.boot)
+			w.trace("%s restarts as %s", h.name, h.boot)
 		}
 	}
 	if w.Tempers.Restores && !w.inside && w.n(100) == 0 {
@@ -95,7 +96,7 @@ func (w *World) recur() {
 	}
 }
 
-// end ends namespaces of a hub that was restored, where the tempers have that happen often.
+// stressNamespaces deletes random namespaces if Stress.NamespaceDeletions is set.
 func (w *World) end() {
 	for _, ns := range namespaces {
 		if w.Tempers.Endings {

@@ -7,12 +7,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// decides is what a manager's round begins with.
+// snapshotReconcile records the state at the start of a targetsync reconcile.
 func (w *World) decides(m *manager, name string, l *clusterv1.LoadBalancer) *deciding {
 	return &deciding{standing: w.standing(m, name, l, nil), name: name, lb: l, writes: w.server.writes, m: m, frozen: m.knowsFrozen(), orphaned: w.orphanedOf(name), found: m.finds(name)}
 }
 
-// knowsFrozen is a proxy of which the manager has heard that it serves on what it had before the hub changed; "": none.
+// frozenProxy returns the name of a proxy that m knows to be frozen after a hub change, or "".
 func (m *manager) knowsFrozen() string {
 	for _, name := range sortedNames(m.heard.frozen) {
 		if m.heard.frozen[name] {
@@ -22,14 +22,16 @@ func (m *manager) knowsFrozen() string {
 	return ""
 }
 
-// judgeStill finds who writes of members though he knew, when he began and knows now, that a proxy serves on what it had.
+// checkNoWriteWhileFrozen verifies that a reconcile does not write if its manager knew of a frozen
+// proxy when the reconcile started, and still does.
 func (w *World) judgeStill(what string) {
 	if by := w.by; by != nil && by.frozen != "" && by.m.knowsFrozen() != "" {
-		w.broken("%s writes %s, and knows that %s serves on what it had before the hub changed", by.m.name, what, by.frozen)
+		w.broken("%s wrote %s while proxy %s is frozen after a hub change", by.m.name, what, by.frozen)
 	}
 }
 
-// judgeMislaid finds targets that are taken out though none of their Machines is there, and no other one: they may be yet to come back.
+// checkOrphanedTargets verifies that targets are kept while all Machines of a LoadBalancer are
+// missing, because the Machines may still be restored.
 func (w *World) judgeMislaid(name string, before, g *v1alpha1.TargetGroup) {
 	by := w.by
 	if by == nil || !by.orphaned || before == nil || before.UID != g.UID || by.lb == nil || by.lb.DeletionTimestamp != nil {
@@ -43,12 +45,12 @@ func (w *World) judgeMislaid(name string, before, g *v1alpha1.TargetGroup) {
 	}
 	for _, t := range before.Spec.Targets {
 		if t.State != v1alpha1.TargetDraining && !serving(g, t.UID) {
-			w.broken("%s takes out %s, of whose targets no Machine is there", name, t.Name)
+			w.broken("%s removed target %s while all of its Machines are missing", name, t.Name)
 		}
 	}
 }
 
-// selectsAny says that a Machine is selected, and stays.
+// selectsAny reports whether any Machine is selected and not being deleted.
 func (w *World) selectsAny() bool {
 	for _, o := range w.server.objects[machineKind] {
 		if m := o.(*unstructured.Unstructured); m.GetDeletionTimestamp() == nil && m.GetLabels()[poolLabel] != "" {
@@ -58,7 +60,7 @@ func (w *World) selectsAny() bool {
 	return false
 }
 
-// there says that the Machine of one of its targets is there.
+// anyMachineExists reports whether the Machine of any target in g exists.
 func (w *World) there(g *v1alpha1.TargetGroup) bool {
 	for _, t := range g.Spec.Targets {
 		if w.machine(types.UID(t.UID)) != nil {
@@ -68,8 +70,9 @@ func (w *World) there(g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// orphanedOf says that a LoadBalancer sends to targets of whose Machines none is there, and no other one is selected and stays: it leaves
-// all as it is until one comes.
+// isOrphaned reports whether the named LoadBalancer has serving targets, although none of their
+// Machines exists and no other Machine is selected. The manager then changes nothing until a
+// Machine appears.
 func (w *World) orphanedOf(name string) bool {
 	if l := w.server.objects[loadBalancers][controlKey(name)]; l == nil || l.GetDeletionTimestamp() != nil || w.selectsAny() {
 		return false

@@ -11,7 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// judgeDrops finds what a new process stops to serve although nothing has changed about it since before its start.
+// checkDrops verifies that a proxy does not drop a frontend whose objects are unchanged since the
+// proxy started.
 func (w *World) judgeDrops(h *host, before, after *lb.Program) {
 	if h.doubled {
 		return
@@ -25,13 +26,14 @@ func (w *World) judgeDrops(h *host, before, after *lb.Program) {
 	for _, l := range before.Listeners {
 		for _, f := range l.Frontends {
 			if !still[f] && w.unchanged(f, h.since) {
-				w.broken("%s drops %s/%s port %d of %s, of which nothing has changed since its start", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
+				w.broken("%s dropped %s/%s port %d of %s, which has not changed since the proxy started", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
 			}
 		}
 	}
 }
 
-// unchanged says that a frontend is wanted and granted, and was so at that version already.
+// unchanged reports whether a frontend has been desired and allocated ever since the given resource
+// version.
 func (w *World) unchanged(f lb.FrontendID, since int64) bool {
 	l, _ := w.server.objects[loadBalancers][types.NamespacedName{Namespace: string(f.Tenant), Name: f.LoadBalancer}].(*clusterv1.LoadBalancer)
 	a, _ := w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}].(*v1alpha1.Address)
@@ -43,7 +45,7 @@ func (w *World) unchanged(f lb.FrontendID, since int64) bool {
 			return false
 		}
 	}
-	if l.Generation > 1 || versionOf(l) > since { // created before?
+	if l.Generation > 1 || versionOf(l) > since { // Find out when this generation was written.
 		created := int64(0)
 		for _, e := range w.server.log[loadBalancers] {
 			if e.object.GetUID() == l.UID && e.object.GetGeneration() == l.Generation {

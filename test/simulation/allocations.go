@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// ledger is what the API server holds.
+// allocations builds the allocation state from the Address objects in the API server.
 func (w *World) ledger() *ipam.Ledger {
 	book := ipam.New()
 	book.SetPools(w.pools())

@@ -9,23 +9,23 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// fence is a person's word that a machine is gone for good.
+// fence simulates an operator who declares a host permanently gone.
 func (w *World) fence(h *host) {
 	o := w.server.objects[proxies][types.NamespacedName{Name: h.name}]
 	if o == nil {
-		h.fenced = true // nobody asks for it
+		h.fenced = true // There is no Proxy object to update.
 		return
 	}
 	px := o.(*v1alpha1.Proxy).DeepCopy()
-	px.Spec.Fenced = &v1alpha1.Fence{By: "a person", Reason: "the machine is gone"}
+	px.Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "the machine is gone"}
 	w.must(w.server.update(px))
 	h.fenced = true
 	w.trace("%s is fenced", h.name)
 }
 
-// persons do by and by what only they can: they say that a restore is over, fence again a machine that is gone for good, of which an
-// older copy knows nothing, take out a manager's fence from a proxy that obeyed it, and let go of addresses that are kept for
-// LoadBalancers which nobody wants any more.
+// runOperator performs the manual recovery steps. It clears spec.restoring, reapplies fences that a
+// restore has lost, unfences idle proxies, and releases addresses that are retained for deleted
+// Services.
 func (w *World) persons() {
 	if w.restoring && w.settled() == "" {
 		w.restoring = false
@@ -55,13 +55,13 @@ func (w *World) persons() {
 				a = a.DeepCopy()
 				a.Annotations[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Add(-time.Second).Format(time.RFC3339)
 				w.must(w.server.update(a))
-				w.trace("%s is let go of", a.Name)
+				w.trace("operator ends the retention of %s", a.Name)
 			}
 		}
 	}
 }
 
-// frozen says that a proxy serves on what it had before the hub changed.
+// frozen reports whether any proxy still serves its configuration from before a hub change.
 func (w *World) frozen() bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		px := w.proxyOf(h)
@@ -69,8 +69,8 @@ func (w *World) frozen() bool {
 	})
 }
 
-// decide fences, where a manager says that proxies contradict each other, those that follow the hub: what runs since before it
-// changed is what is wanted.
+// resolveClaimConflict handles conflicting address claims by fencing the proxies that have already
+// resynced, so that the configuration from before the hub change wins.
 func (w *World) decide() {
 	if !w.calm || !slices.ContainsFunc(w.mgrs[:], func(m *manager) bool { return m.leads && m.keeper.Disputed() }) {
 		return
@@ -78,14 +78,14 @@ func (w *World) decide() {
 	for _, h := range w.hosts {
 		if px := w.proxyOf(h); px != nil && h.up && px.Spec.Fenced == nil && h.aligned == w.incarnation {
 			px = px.DeepCopy()
-			px.Spec.Fenced = &v1alpha1.Fence{By: "a person", Reason: "it contradicts what runs"}
+			px.Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "conflicts with frozen proxies"}
 			w.must(w.server.update(px))
-			w.trace("%s is fenced, for it contradicts what runs", h.name)
+			w.trace("%s is fenced because it conflicts with frozen proxies", h.name)
 		}
 	}
 }
 
-// holdersWanted says that somebody wants one of the LoadBalancers that hold an Address and are missing.
+// holdersWanted reports whether a holder of a is a missing LoadBalancer whose Service still exists.
 func (w *World) holdersWanted(a *v1alpha1.Address) bool {
 	return slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool {
 		return slices.ContainsFunc(w.agents, func(g *agent) bool {
@@ -95,7 +95,8 @@ func (w *World) holdersWanted(a *v1alpha1.Address) bool {
 	})
 }
 
-// settled says who has yet to follow the hub that became another; empty: nobody.
+// pendingResync describes a proxy that has not resynced since the hub changed, or returns "" if all
+// have.
 func (w *World) settled() string {
 	for _, h := range w.hosts {
 		if h.fenced || !h.made {
@@ -106,15 +107,15 @@ func (w *World) settled() string {
 		case !h.up:
 			return h.name + " is down"
 		case h.aligned != w.incarnation:
-			return h.name + " doesn't follow the hub"
+			return h.name + " has not resynced with the hub"
 		case px == nil || px.Status.Boot != h.boot || px.Status.Phase != v1alpha1.ProxyServing || hubChanged(px):
-			return h.name + " doesn't say that it follows the hub"
+			return h.name + " has not reported its resync"
 		}
 	}
 	return ""
 }
 
-// furnish makes what people make in a hub.
+// createInitialObjects creates the objects that an operator sets up in a new hub.
 func (w *World) furnish() {
 	w.must(w.server.create(&v1alpha1.LoadBalancerClass{
 		ObjectMeta: metav1.ObjectMeta{Name: className},
@@ -129,7 +130,7 @@ func (w *World) furnish() {
 	w.furnishCluster()
 }
 
-// endNamespace deletes a tenant's namespace, as a person does with all that is in it.
+// maybeDeleteNamespace deletes a namespace and its Services in one of three calls.
 func (w *World) endNamespace(namespace string) {
 	if !w.server.stands(namespace) || w.n(3) > 0 {
 		return
@@ -141,6 +142,6 @@ func (w *World) endNamespace(namespace string) {
 			clear(a.had)
 		}
 	}
-	w.trace("namespace %s ends", namespace)
+	w.trace("namespace %s is deleted", namespace)
 	_ = w.server.remove(namespaceKind, types.NamespacedName{Name: namespace}, nil)
 }

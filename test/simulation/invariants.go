@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// observe sees each change of the API server at its moment.
+// observe checks invariants synchronously on every write to the API server.
 func (w *World) observe(k kind, old, now client.Object) {
 	w.tell(k, old, now)
 	w.forgoEnding(old, now)
@@ -41,14 +41,14 @@ func (w *World) observe(k kind, old, now client.Object) {
 		before, _ := old.(*clusterv1.LoadBalancer)
 		if programmed(l) && (before == nil || before.UID != l.UID || !programmed(before)) {
 			w.result.Programmed++
-			if w.server.stands(l.Namespace) { // Where nothing is taken any more, no exception can be named.
+			if w.server.stands(l.Namespace) { // Proxies cannot create ProxyReports in a terminating namespace.
 				w.judgeProgrammed(l)
 			}
 		}
 	case proxies:
 		px, ok := now.(*v1alpha1.Proxy)
 		if before, had := old.(*v1alpha1.Proxy); ok && (!had || !equality.Semantic.DeepEqual(before.Status, px.Status)) {
-			w.judgeStatus(px) // Else somebody else wrote, and repeats what it said.
+			w.judgeStatus(px) // Only status changes come from the proxy itself.
 		}
 	case targetGroups:
 		if g, ok := now.(*v1alpha1.TargetGroup); ok {
@@ -69,7 +69,7 @@ func (w *World) observe(k kind, old, now client.Object) {
 	case addresses:
 		if now == nil {
 			w.result.Freed++
-			return // judgeServed sees who serves it still
+			return // checkServed detects proxies that still serve the address.
 		}
 		w.judgeHolders(now.(*v1alpha1.Address))
 	}
@@ -80,7 +80,8 @@ func programmed(l *clusterv1.LoadBalancer) bool {
 	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation && l.DeletionTimestamp == nil
 }
 
-// judgeProgrammed asks each live proxy's plane.
+// checkProgrammed verifies that every live proxy serves a LoadBalancer that has just become
+// Programmed.
 func (w *World) judgeProgrammed(l *clusterv1.LoadBalancer) {
 	if len(l.Status.Addresses) == 0 {
 		w.broken("%s is Programmed without an address", keyOf(l))
@@ -90,9 +91,9 @@ func (w *World) judgeProgrammed(l *clusterv1.LoadBalancer) {
 			continue
 		}
 		if g := h.plane.served[keyOf(l)]; g.uid == l.UID && g.n > l.Generation {
-			continue // it is further
+			continue // The proxy already serves a newer generation.
 		} else if g.uid != l.UID || g.n < l.Generation {
-			w.broken("%s (%s, generation %d) is Programmed, %s serves %v", keyOf(l), l.UID, l.Generation, h.name, g)
+			w.broken("%s (%s, generation %d) is Programmed, but %s serves %v", keyOf(l), l.UID, l.Generation, h.name, g)
 			continue
 		}
 		for _, a := range l.Status.Addresses {
@@ -100,15 +101,16 @@ func (w *World) judgeProgrammed(l *clusterv1.LoadBalancer) {
 				f := lb.FrontendID{Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name, Address: netip.MustParseAddr(a.Value), Protocol: lb.TCP, Port: uint16(p.Port)}
 				named := slices.ContainsFunc(l.Status.Ports, func(s clusterv1.PortStatus) bool { return s.Port == p.Port && s.Error != "" })
 				if !named && !h.plane.has(f) {
-					w.broken("%s (%s, generation %d) is Programmed, %s doesn't serve %s port %d", keyOf(l), l.UID, l.Generation, h.name, a.Value, p.Port)
+					w.broken("%s (%s, generation %d) is Programmed, but %s does not serve %s port %d", keyOf(l), l.UID, l.Generation, h.name, a.Value, p.Port)
 				}
 			}
 		}
 	}
 }
 
-// counts says that a proxy is live and has applied all once. One that joins or starts anew, or comes back
-// after a silence, counts once the manager that writes has heard of that: nobody can wait for whom he doesn't know.
+// mustAcknowledge reports whether the Programmed condition must wait for h, that is, whether h is
+// live and has completed its initial sync. A proxy that joins, restarts or reconnects counts only
+// once the writing manager has observed that.
 func (w *World) counts(h *host) bool {
 	o := w.server.objects[proxies][types.NamespacedName{Name: h.name}]
 	if !h.up || h.fenced || h.doubled || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= ack.Silence {
@@ -121,14 +123,14 @@ func (w *World) counts(h *host) bool {
 	return w.writer != nil && w.heard.serving[h.name] && w.heard.leases[h.name] >= w.returned[h.name]
 }
 
-// follows says that a host serves by the present hub's ledger. In namespaces that are still frozen it may serve something else, but must
-// say so.
+// follows reports whether h takes its configuration from the current hub. It may still serve an
+// older configuration in frozen namespaces, but must report those.
 func (w *World) follows(h *host) bool {
 	f := h.proxy.Applied().Frozen
 	return h.aligned == w.incarnation || h.asked == w.incarnation && f != nil && f.Phase == recovery.ResyncingNamespaces && h.link.knows(w.incarnation)
 }
 
-// judgeHolders finds a port that two hold.
+// checkHolders verifies that no port of an Address has two holders.
 func (w *World) judgeHolders(a *v1alpha1.Address) {
 	seen := map[string]string{}
 	for _, h := range a.Spec.Holders {
@@ -141,7 +143,8 @@ func (w *World) judgeHolders(a *v1alpha1.Address) {
 	}
 }
 
-// judgeServed holds what each host serves against the ledger.
+// checkServed verifies that the frontends and connections of each host agree with the Address
+// objects.
 func (w *World) judgeServed() {
 	w.judgeMembers()
 	for _, h := range w.hosts {
@@ -159,7 +162,7 @@ func (w *World) judgeServed() {
 					if w.excusable(h, "", nil, "") {
 						continue
 					}
-					w.broken("%s is free, and %s serves it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
+					w.broken("%s is not allocated, but %s serves it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
 					continue
 				}
 				for _, holder := range a.Spec.Holders {
@@ -167,7 +170,7 @@ func (w *World) judgeServed() {
 						if w.excusable(h, a.Name, &holder, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) || w.portReleasedUnseen(h, a, f) {
 							continue
 						}
-						w.broken("%s of %s is held by %s/%s, and %s serves it for %s/%s", f.Socket(), a.Name, holder.Namespace, holder.Name, h.name, f.Tenant, f.LoadBalancer)
+						w.broken("%s of %s is allocated to %s/%s, but %s serves it for %s/%s", f.Socket(), a.Name, holder.Namespace, holder.Name, h.name, f.Tenant, f.LoadBalancer)
 					}
 				}
 			}
@@ -175,13 +178,13 @@ func (w *World) judgeServed() {
 		for _, c := range h.plane.closing() {
 			f := c.frontend
 			if !w.server.stands(string(f.Tenant)) {
-				h.plane.untold[c] = true // There is no place for a word about it.
+				h.plane.untold[c] = true // The namespace can no longer hold a ProxyReport.
 			}
 			if h.plane.untold[c] || w.excusable(h, "", nil, "") {
 				continue
 			}
 			if w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}] == nil {
-				w.broken("%s is free, and %s has open connections of %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
+				w.broken("%s is not allocated, but %s has open connections on it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
 			}
 		}
 	}

@@ -4,14 +4,14 @@ import (
 	"fmt"
 )
 
-// Two processes of one name, each on a machine of its own, are a mistake that nothing can make good: each may say for both that an
-// address is gone. What either serves is not judged from then on. That others lose nothing by it, that no port gets two holders, and
-// that all comes to its end once one of them is stopped, is.
+// Running two proxies under one name is unsafe, because either can confirm an address release for
+// both. The simulation therefore stops checking those two. It still checks the other proxies, that
+// no port has two holders, and that the system converges once the duplicate stops.
 
-// rivalries says that a second process of a name is started in this schedule.
+// allowsDuplicate reports whether this schedule may start a proxy with a duplicate name.
 func (w *World) rivalries() bool { return !w.Changes && w.Seed%8 == 7 }
 
-// rival starts one, or stops it.
+// toggleDuplicate starts or stops a proxy with a duplicate name.
 func (w *World) rival() {
 	first, second := w.hosts[0], w.hosts[hosts-1]
 	switch {
@@ -26,7 +26,7 @@ func (w *World) rival() {
 	}
 }
 
-// endRivalry stops the second process, with its machine.
+// stopDuplicate powers off the host of the duplicate proxy.
 func (w *World) endRivalry() {
 	if second := w.hosts[hosts-1]; second.name == w.hosts[0].name {
 		second.die(true)

@@ -13,12 +13,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// unfiled says that nobody but the kernel knows of a frontend: the process that had it served ended before its file named it.
+// missingFromCheckpoint reports whether a frontend exists only in the kernel, because the proxy
+// exited before saving it to the checkpoint.
 func (h *host) unfiled(f lb.FrontendID) bool {
 	return (!h.up || !h.proxy.Applied().FromHub) && !h.disk.serves(f)
 }
 
-// keep notes what a host serves that is wanted, granted and proven: no change of the hub may take it away.
+// protectFrontends records the frontends of h that must survive a hub change: those that are
+// desired, allocated and Programmed.
 func (w *World) keep(h *host) {
 	if !h.on || h.fenced || !h.remembers && h.aligned != w.incarnation {
 		return
@@ -32,7 +34,7 @@ func (w *World) keep(h *host) {
 	}
 }
 
-// wants says that a user wants a frontend.
+// wants reports whether a Service requests the frontend.
 func (w *World) wants(f lb.FrontendID) bool {
 	for _, a := range w.agents {
 		spec, there := a.services[f.LoadBalancer]
@@ -44,7 +46,7 @@ func (w *World) wants(f lb.FrontendID) bool {
 	return false
 }
 
-// grants says that the ledger gives a frontend to whom it is of.
+// isAllocated reports whether the frontend's address and port are allocated to its LoadBalancer.
 func (s *server) grants(f lb.FrontendID) bool {
 	a, _ := s.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}].(*v1alpha1.Address)
 	return a != nil && a.Spec.Phase == v1alpha1.AddressGranted && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool {
@@ -52,7 +54,8 @@ func (s *server) grants(f lb.FrontendID) bool {
 	})
 }
 
-// forgo forgets what hosts keep of a service whose user wants something else of it now.
+// unprotect allows hosts to drop the frontends of a Service that was changed or deleted. An empty
+// name matches all Services in the namespace.
 func (w *World) forgo(namespace, name string) {
 	for _, h := range w.hosts {
 		for c := range h.keeps {
@@ -63,17 +66,18 @@ func (w *World) forgo(namespace, name string) {
 	}
 }
 
-// judgeKept finds what the hub's change took away.
+// checkProtected verifies that h still serves the frontends that must survive a hub change.
 func (w *World) judgeKept(h *host) {
 	for c := range h.keeps {
 		if !h.plane.has(c.frontend) {
 			f := c.frontend
-			w.broken("%s serves %s/%s port %d of %s no more, for the hub has changed", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
+			w.broken("%s stopped serving %s/%s port %d of %s after a hub change", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
 		}
 	}
 }
 
-// obeys forgets what the last word of the hub before this one has ended, of which the host has heard before it asked who the hub is.
+// unprotectRemoved allows h to drop frontends that the previous hub had removed. The proxy may
+// apply such events before it detects the hub change.
 func (h *host) obeys(before, next *report.State) {
 	known := h.asked
 	if before.Generation != next.Generation {
@@ -89,14 +93,15 @@ func (h *host) obeys(before, next *report.State) {
 	}
 }
 
-// ended says that a hub has a frontend no more, or takes it away.
+// isRemoved reports whether the frontend is absent from this hub or is being removed.
 func (s *server) ended(f lb.FrontendID) bool {
 	l, _ := s.objects[loadBalancers][types.NamespacedName{Namespace: string(f.Tenant), Name: f.LoadBalancer}].(*clusterv1.LoadBalancer)
 	return l == nil || l.DeletionTimestamp != nil || !s.grants(f) ||
 		!slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == int32(f.Port) })
 }
 
-// forgoEnding forgets what goes with its namespace: it was ending when the copy was made, and the hub goes on with that.
+// unprotectTerminating allows hosts to drop frontends in a terminating namespace. Kubernetes
+// resumes a namespace deletion that was in progress when the backup was taken.
 func (w *World) forgoEnding(old, now client.Object) {
 	switch o := old.(type) {
 	case *clusterv1.LoadBalancer:
@@ -114,8 +119,8 @@ func (w *World) forgoEnding(old, now client.Object) {
 	}
 }
 
-// untellNamespace notes the connections that are open when their namespace is gone: no place is left for a word about them, though it be made
-// anew before their frontend closes.
+// exemptNamespace exempts the open connections of a deleted namespace from the checks. Proxies do
+// not report them, even if the namespace is recreated before their frontend closes.
 func (w *World) untellNamespace(namespace string) {
 	for _, h := range w.hosts {
 		for c := range h.plane.conns {
@@ -126,8 +131,8 @@ func (w *World) untellNamespace(namespace string) {
 	}
 }
 
-// excusable says that what h serves may be against the ledger: it has yet to learn that the hub has changed, or is frozen. holder is
-// whom the ledger has instead; nil: nobody.
+// mayConflict reports whether h may serve a port of Address a without a matching allocation,
+// because h has not yet resynced after a hub change. holder is the port's current holder, or nil.
 func (w *World) excusable(h *host, a string, holder *v1alpha1.Holder, port string) bool {
 	if w.change == nil || h.aligned == w.incarnation {
 		return false
@@ -135,7 +140,7 @@ func (w *World) excusable(h *host, a string, holder *v1alpha1.Holder, port strin
 	if holder == nil || w.change.excused[h] {
 		return true
 	}
-	// Whoever had it in the copy may have it still. Nobody gets it anew.
+	// The holder in the backup may keep the port, but it must not be allocated to a new holder.
 	return slices.ContainsFunc(w.change.copied[a], func(c v1alpha1.Holder) bool {
 		return c.Namespace == holder.Namespace && c.Name == holder.Name && slices.Contains(c.Ports, port)
 	})

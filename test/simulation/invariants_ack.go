@@ -12,7 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// speaker is the host whose present process wrote a Proxy or Lease of that name and boot; nil: it is another's word, or none that counts.
+// hostOf returns the host that runs the proxy with the given name and instance ID. It returns nil
+// if that process has exited or its name was duplicated.
 func (w *World) speaker(name, boot string) *host {
 	i := slices.IndexFunc(w.hosts[:], func(h *host) bool { return h != nil && h.name == name && h.up && h.boot == boot && !h.doubled })
 	if i < 0 {
@@ -21,7 +22,7 @@ func (w *World) speaker(name, boot string) *host {
 	return w.hosts[i]
 }
 
-// judgeStatus holds what a proxy says against what it was told.
+// checkStatus checks the resource versions that a Proxy status acknowledges.
 func (w *World) judgeStatus(px *v1alpha1.Proxy) {
 	if h := w.speaker(px.Name, px.Status.Boot); h != nil {
 		h.spoke = w.incarnation
@@ -29,24 +30,26 @@ func (w *World) judgeStatus(px *v1alpha1.Proxy) {
 	}
 }
 
-// judgeRenewal holds a Lease against that, too: and nobody who watches the present hub renews it before he has said there who he is.
+// checkRenewal checks the resource versions that a Lease acknowledges. It also verifies that a
+// proxy that watches a restored hub updates its status before it renews its Lease.
 func (w *World) judgeRenewal(l *coordinationv1.Lease) {
 	h := w.speaker(l.Name, l.Annotations[v1alpha1.AnnotationBoot])
 	if h == nil || l.Namespace != v1alpha1.SystemNamespace {
 		return
 	}
 	if px := w.proxyOf(h); px != nil && px.Status.Boot == h.boot && h.spoke != w.incarnation && h.link.up != [kinds]bool{} {
-		w.broken("%s renews its Lease in a hub that has an older status of it", h.name)
+		w.broken("%s renewed its Lease before updating its stale status in the restored hub", h.name)
 	}
 	var t v1alpha1.ResourceVersions
 	if err := json.Unmarshal([]byte(l.Annotations[v1alpha1.AnnotationAppliedResourceVersions]), &t); err != nil {
-		w.broken("%s can't be understood: %v", h.name, err)
+		w.broken("Lease %s has invalid applied resource versions: %v", h.name, err)
 		return
 	}
 	w.judgeThrough(h, t)
 }
 
-// judgeThrough finds a version that the present hub hasn't told to whom claims to be through it.
+// checkAcknowledged verifies that h acknowledges only resource versions that it has received from
+// the current hub and applied.
 func (w *World) judgeThrough(h *host, t v1alpha1.ResourceVersions) {
 	if w.change != nil && w.change.mixed[h.boot] {
 		return
@@ -57,27 +60,28 @@ func (w *World) judgeThrough(h *host, t v1alpha1.ResourceVersions) {
 		switch {
 		case text == "":
 		case err != nil:
-			w.broken("%s says that it is through %q of %s", h.name, text, k)
+			w.broken("%s acknowledges invalid version %q of %s", h.name, text, k)
 		case v > h.link.at[k] || v > w.server.version || h.link.hub[k] != w.incarnation && !w.change.known[h.boot]:
-			w.broken("%s says that it is through %s of %s, which this hub hasn't told it: it has heard up to %d", h.name, text, k, h.link.at[k])
+			w.broken("%s acknowledges version %s of %s, which it has not received from this hub (its watch is at %d)", h.name, text, k, h.link.at[k])
 		case v > h.applied[k]:
 			w.broken("%s acknowledges version %s of %s, but has only applied %d", h.name, text, k, h.applied[k])
 		}
 	}
 }
 
-// judgeWriter finds a manager that begins to write while another leads. One whose write hangs has begun before.
+// checkWriter verifies that m does not start a write while another manager is the leader. A write
+// that started earlier may still complete.
 func (w *World) judgeWriter(m *manager) {
 	l, _ := w.server.objects[leases][electionKey].(*coordinationv1.Lease)
 	if w.change != nil || l == nil || l.Spec.HolderIdentity == nil {
-		return // Who led in the copy is named by its Lease.
+		return // A restored Lease may name a former leader.
 	}
 	if by := *l.Spec.HolderIdentity; by != "" && by != m.lock.Identity() {
-		w.broken("%s begins to write while %s leads", m.name, by)
+		w.broken("%s started a write while %s is the leader", m.name, by)
 	}
 }
 
-// remembered says that the hub, as it is now, has what a proxy's present process said last.
+// hasLatestStatus reports whether the hub has the last status that h's current process wrote.
 func (w *World) remembered(h *host) bool {
 	px, _ := w.server.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
 	return px != nil && h.lastStatus != nil && px.UID == h.lastStatus.UID && px.Status.Boot == h.boot && px.Status.Seq >= h.lastStatus.Status.Seq

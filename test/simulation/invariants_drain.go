@@ -8,8 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// openTo counts a host's connections to a target, of one LoadBalancer where that is named. Those on an address that its namespace holds no more, and others
-// do, don't count: nothing names who has them.
+// openTo counts a host's open connections to a target. An empty loadBalancer matches all. It skips
+// connections on addresses that the namespace no longer holds, because no report covers them.
 func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 	for c, open := range h.plane.conns {
 		if string(c.frontend.Tenant) != namespace || c.member.UID != uid || loadBalancer != "" && c.frontend.LoadBalancer != loadBalancer {
@@ -23,7 +23,7 @@ func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 	return n
 }
 
-// judgeDrained asks each host of members that the status begins to call drained.
+// checkDrained verifies that no host uses a target that the status has just marked as drained.
 func (w *World) judgeDrained(before, g *v1alpha1.TargetGroup) {
 	for _, m := range g.Status.Targets {
 		if m.State != drained || !has(g, m.UID, v1alpha1.TargetDraining) || before != nil && before.UID == g.UID && says(before, m.UID, drained) {
@@ -35,10 +35,10 @@ func (w *World) judgeDrained(before, g *v1alpha1.TargetGroup) {
 				continue
 			}
 			if n := w.openTo(h, g.Namespace, madeFor(g), m.UID); n > 0 {
-				w.broken("%s of %s/%s is drained, and %s has %d connections to it", m.UID, g.Namespace, g.Name, h.name, n)
+				w.broken("target %s of %s/%s is drained, but %s has %d connections to it", m.UID, g.Namespace, g.Name, h.name, n)
 			}
 			if h.plane.sends(g.Namespace, madeFor(g), m.UID) {
-				w.broken("%s of %s/%s is drained, and %s sends it new connections", m.UID, g.Namespace, g.Name, h.name)
+				w.broken("target %s of %s/%s is drained, but %s sends it new connections", m.UID, g.Namespace, g.Name, h.name)
 			}
 		}
 	}

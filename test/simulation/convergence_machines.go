@@ -8,11 +8,11 @@ import (
 	"fairlead.dev/fairlead/internal/capi/machines"
 )
 
-// unfinishedMachines says what has not come to its end of Machines; empty: all has.
+// unfinishedMachines returns the reason why the Machines have not converged, or "" if they have.
 func (w *World) unfinishedMachines(live int) string {
 	for _, m := range w.machines() {
 		if m.GetDeletionTimestamp() != nil {
-			return fmt.Sprintf("Machine %s is deleted, and isn't gone: %v", m.GetName(), m.GetAnnotations())
+			return fmt.Sprintf("Machine %s is stuck in deletion; annotations: %v", m.GetName(), m.GetAnnotations())
 		}
 		for _, name := range controlNames {
 			l, _ := w.server.objects[loadBalancers][controlKey(name)].(*clusterv1.LoadBalancer)
@@ -20,19 +20,19 @@ func (w *World) unfinishedMachines(live int) string {
 			wanted := l != nil && m.GetLabels()[poolLabel] != ""
 			switch {
 			case !wanted && hooked:
-				return fmt.Sprintf("Machine %s carries a hook of %s, of which it is no target", m.GetName(), name)
+				return fmt.Sprintf("Machine %s has a hook of %s, which does not select it", m.GetName(), name)
 			case l == nil && state != "":
-				return fmt.Sprintf("Machine %s is %s of %s, which is gone", m.GetName(), state, name)
+				return fmt.Sprintf("Machine %s still has state %s for deleted LoadBalancer %s", m.GetName(), state, name)
 			case wanted && w.places(name, string(m.GetUID())) && hooked != (machines.HookType(l) != clusterv1.HookNone):
-				return fmt.Sprintf("Machine %s serves for %s, and its hook is there: %v", m.GetName(), name, hooked)
+				return fmt.Sprintf("Machine %s serves %s with hook present=%v, want the opposite", m.GetName(), name, hooked)
 			case wanted && live > 0 && !disabled(m) && programmed(l) && w.fails(m, l):
 				if state == lifecycle.Active {
-					return fmt.Sprintf("Machine %s fails its check, and is active of %s", m.GetName(), name)
+					return fmt.Sprintf("Machine %s fails its health check, but is active for %s", m.GetName(), name)
 				}
 			case wanted && live > 0 && !w.inferred(m) && !disabled(m) && programmed(l) && state != lifecycle.Active:
-				return fmt.Sprintf("Machine %s is %q of %s", m.GetName(), state, name)
+				return fmt.Sprintf("Machine %s has state %q for %s, want active", m.GetName(), state, name)
 			case wanted && live > 0 && disabled(m) && state != lifecycle.Disabled:
-				return fmt.Sprintf("Machine %s is disabled, and %q of %s", m.GetName(), state, name)
+				return fmt.Sprintf("Machine %s has state %q for %s, want disabled", m.GetName(), state, name)
 			}
 		}
 	}

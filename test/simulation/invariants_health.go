@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// judgeOpened finds a new connection to a member that fails its check: there must be none while another one doesn't, nor where the
-// LoadBalancer sends nowhere when all do.
+// checkOpened verifies that a new connection goes to an unhealthy target only if all targets are
+// unhealthy and the LoadBalancer fails open.
 func (w *World) judgeOpened(h *host, c conn) {
 	pool, g := poolOf(h.plane.program, c.frontend)
 	if !w.Checks || pool == nil || g == nil || h.plane.verdicts.Of(pool.Check, c.member.Address) != lb.Unhealthy {
@@ -23,26 +23,29 @@ func (w *World) judgeOpened(h *host, c conn) {
 	}
 	for _, m := range g.Members {
 		if !m.Draining && h.plane.verdicts.Of(pool.Check, m.Address) != lb.Unhealthy {
-			w.broken("%s opens a connection of %s to %s, which fails its check, and %s doesn't", h.name, c.frontend.LoadBalancer, c.member.Address, m.Address)
+			w.broken("%s opened a connection of %s to unhealthy target %s although %s is available", h.name, c.frontend.LoadBalancer, c.member.Address, m.Address)
 			return
 		}
 	}
 	key := types.NamespacedName{Namespace: string(c.frontend.Tenant), Name: c.frontend.LoadBalancer}
 	l, _ := w.server.objects[loadBalancers][key].(*clusterv1.LoadBalancer)
 	if l != nil && h.plane.served[key] == (generation{l.UID, l.Generation}) && l.Spec.FailOpen != nil && !*l.Spec.FailOpen {
-		w.broken("%s opens a connection of %s to %s, which fails its check as all do, and it doesn't fail open", h.name, c.frontend.LoadBalancer, c.member.Address)
+		w.broken("%s opened a connection of %s to unhealthy target %s although failOpen is false", h.name, c.frontend.LoadBalancer, c.member.Address)
 	}
 }
 
-// standing is what a manager knows of a LoadBalancer's members at a moment, as far as that is certain.
+// healthView is a manager's view of the health of a LoadBalancer's targets, by UID.
 type standing struct {
-	// sick targets are found unhealthy by each live proxy, well ones by none, and by one healthy.
+	// A target is unhealthy if all live proxies report it so. It is healthy if at least one reports
+	// it healthy and none unhealthy.
 	sick, well map[string]bool
-	// lone are Machines that are deleted, and serve, while no other one does and another one is on its way.
+	// lastActive holds deleted Machines that must keep serving because their replacement is not ready
+	// and no other Machine serves.
 	lone map[string]bool
 }
 
-// standing looks at them. l is the LoadBalancer as the manager has it. A TargetGroup that is being written counts as it was before; nil: none is.
+// healthView returns m's view of the named LoadBalancer, of which l is m's cached copy. If before
+// is not nil, it is used in place of the TargetGroup that is being written.
 func (w *World) standing(m *manager, name string, l *clusterv1.LoadBalancer, before *v1alpha1.TargetGroup) standing {
 	s := standing{map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	if !w.Checks {
@@ -64,7 +67,8 @@ func (w *World) standing(m *manager, name string, l *clusterv1.LoadBalancer, bef
 				continue
 			}
 			serves[t.UID] = true
-			// All of the TargetGroup counts as new: who is healthy by that is it by what is known of when it changed, too.
+			// Require proxies to have applied the latest version of the TargetGroup. This is stricter
+			// than the manager, so a target that is healthy here is healthy there too.
 			sight := lifecycle.Look(lifecycle.Asked{Removal: ack.Removal{
 				Namespace: g.Namespace, GroupUID: string(g.UID), TargetUID: t.UID, Address: t.ServedAddress(), Version: ack.Version(max(0, versionOf(g))),
 			}}, proxies)
@@ -73,7 +77,7 @@ func (w *World) standing(m *manager, name string, l *clusterv1.LoadBalancer, bef
 		}
 	}
 	if c := w.server.objects[clusterKind][clusterKey]; l == nil || l.DeletionTimestamp != nil || c == nil || c.GetDeletionTimestamp() != nil {
-		return s // all go
+		return s // All Machines are being removed.
 	}
 	comes, other := false, false
 	for _, o := range w.machines() {
@@ -92,12 +96,13 @@ func (w *World) standing(m *manager, name string, l *clusterv1.LoadBalancer, bef
 	return s
 }
 
-// mayServe says that a target takes new connections, and isn't known to fail its check.
+// mayServe reports whether a target accepts new connections and is not known to be unhealthy.
 func (d *deciding) mayServe(t v1alpha1.Target) bool {
 	return t.State != v1alpha1.TargetDraining && !(d.sick[t.UID] && d.m.w.standing(d.m, d.name, d.lb, nil).sick[t.UID])
 }
 
-// judgeState finds a Machine that is called what no proxy's word makes it.
+// checkState verifies that a Machine's new state agrees with the health that proxies report. It
+// returns true on a violation.
 func (w *World) judgeState(m *unstructured.Unstructured, name string, was, state lifecycle.State) bool {
 	uid := string(m.GetUID())
 	if was == state || !slices.Contains([]lifecycle.State{lifecycle.Active, lifecycle.Unhealthy}, state) {
@@ -106,9 +111,9 @@ func (w *World) judgeState(m *unstructured.Unstructured, name string, was, state
 	now := w.standing(w.by.m, name, w.by.lb, nil)
 	switch {
 	case state == lifecycle.Active && w.by.sick[uid] && now.sick[uid]:
-		w.broken("Machine %s is called active of %s, and each live proxy finds it unhealthy", m.GetName(), name)
+		w.broken("Machine %s is marked active for %s, but all live proxies report it unhealthy", m.GetName(), name)
 	case state == lifecycle.Unhealthy && w.by.well[uid] && now.well[uid]:
-		w.broken("Machine %s is called unhealthy of %s, and proxies find it healthy", m.GetName(), name)
+		w.broken("Machine %s is marked unhealthy for %s, but proxies report it healthy", m.GetName(), name)
 	}
 	return w.result.Broken != ""
 }
