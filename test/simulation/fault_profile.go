@@ -50,6 +50,8 @@ type Tempers struct {
 	Starts bool
 	// Flapping disables and re-enables Machines repeatedly.
 	Swings bool
+	// Partition keeps one proxy disconnected from the hub until faults stop.
+	Partition bool
 }
 
 // delay randomly delays m's watch of the resource that Stress.Late names.
@@ -83,6 +85,9 @@ func (w *World) refuse() {
 // applyStress injects the Machine flapping, proxy restarts and hub restores that Stress enables.
 func (w *World) recur() {
 	w.swing()
+	if w.Tempers.Partition {
+		w.hosts[0].link.cut = true
+	}
 	if w.Tempers.Starts && !w.inside && w.n(40) == 0 {
 		if h := w.hosts[w.n(hosts)]; h.up && h.proxy.Applied().FromHub {
 			h.die(false)

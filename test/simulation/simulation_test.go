@@ -150,7 +150,7 @@ var planted = []struct {
 	{Options: simulation.Options{Bug: simulation.FileNotSynced}},
 	{Options: simulation.Options{Bug: simulation.IncompleteView, Tempers: simulation.Tempers{Starts: true}}},
 	{Options: simulation.Options{Bug: simulation.NoPreconditions}},
-	{Options: simulation.Options{Bug: simulation.SilentLetGo}},
+	{Options: simulation.Options{Bug: simulation.SilentLetGo, Tempers: simulation.Tempers{Partition: true}}},
 	{Options: simulation.Options{Bug: simulation.SpeaksBeforeApply}},
 	{Options: simulation.Options{Bug: simulation.SameBoot}},
 	{Options: simulation.Options{Bug: simulation.OpenConnectionsForgotten}},
