@@ -24,7 +24,7 @@ test-long: ## As root: fault, limit, upgrade, Cluster API and simulation tests; 
 
 bench-capi: build kube capi ## As root: what clients of such control planes lose, with hooks and without, by data plane; and a hundred Clusters at once
 	@hack/deps.sh nft
-	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestStories -bench . -benchtime 1x . -all -every 20ms
+	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
 
 check: plugins ## Run linters, and verify that go.mod and generated files are up to date
 	@for m in . api test/capi; do go -C $$m mod tidy -diff || exit; done

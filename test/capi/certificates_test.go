@@ -17,14 +17,15 @@ import (
 	"time"
 )
 
-// serving makes a server's certificate for IP addresses, in PEM, with its key: of an authority, or of its own if that is nil.
+// newServingCert returns a PEM certificate and key for the IP addresses. The certificate is
+// self-signed if authority is nil.
 func serving(authority *tls.Certificate, addresses ...string) (cert, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
 	}
 	serial := make([]byte, 16)
-	_, _ = rand.Read(serial) // it never fails
+	_, _ = rand.Read(serial) // rand.Read never fails.
 	t := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial),
 		Subject:      pkix.Name{CommonName: addresses[0]},
@@ -45,7 +46,7 @@ func serving(authority *tls.Certificate, addresses ...string) (cert, key []byte,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, t, parent, private.Public(), by)
 	if err != nil {
-		return nil, nil, fmt.Errorf("making a certificate for %v: %w", addresses, err)
+		return nil, nil, fmt.Errorf("creating a certificate for %v: %w", addresses, err)
 	}
 	keyDER, err := x509.MarshalECPrivateKey(private)
 	if err != nil {

@@ -22,34 +22,35 @@ import (
 )
 
 const (
-	// apiServerPort is that of each Machine's API server, and of load balancers of them.
+	// apiServerPort is used by both the API servers and their load balancers.
 	apiServerPort = 6443
-	// firstMachine is the last number of the first Machine's address.
+	// firstMachineOctet is the last octet of the first Machine's address.
 	firstMachine = 10
-	// again is when the cloud tries again what failed.
+	// retryInterval is how long fakeCloud waits after a failed reconcile.
 	again = 100 * time.Millisecond
 )
 
-// cloud does for the control plane Machines of a namespace what the in-memory infrastructure leaves out: each gets an address, and a front
-// there while its API server lives. That dies as a real one does: it falls silent as soon as its member of etcd is removed, or its
-// infrastructure goes, and refuses when that is gone.
+// fakeCloud gives each control plane Machine in a namespace an address and a fakeAPIServer, which
+// the in-memory provider does not do. Like a real API server, the fake hangs once its etcd member
+// is removed or its DevMachine is being deleted, and refuses connections once the DevMachine is
+// gone.
 type cloud struct {
 	hub       *hub
 	namespace string
 	machines  netip.Prefix
 	reader    client.Reader
 	wake      chan struct{}
-	// leave has it look after nothing any more. API servers run on.
+	// stop ends reconciliation. The API servers keep running.
 	leave context.CancelFunc
-	// observe is called after each look at the Machines.
+	// observe is called after each successful reconcile.
 	observe func(context.Context, []capiv1.Machine) error
 
 	mu        sync.Mutex
-	addresses map[string]netip.Addr // by Machine; none is given twice
-	fronts    map[string]*front     // of Machines that are there
+	addresses map[string]netip.Addr // by Machine name; addresses are never reused
+	fronts    map[string]*front     // by Machine name
 }
 
-// startCloud begins to look after the Machines of a namespace, for as long as the hub is there. observe may be nil.
+// startCloud runs a fakeCloud for the lifetime of the hub. observe may be nil.
 func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(context.Context, []capiv1.Machine) error) *cloud {
 	h.t.Helper()
 	t := h.life
@@ -92,7 +93,6 @@ func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(c
 	return c
 }
 
-// front is that of a Machine.
 func (c *cloud) front(machine string) (*front, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,7 +102,7 @@ func (c *cloud) front(machine string) (*front, error) {
 	return nil, fmt.Errorf("Machine %s has no API server", machine)
 }
 
-// start has a Machine's API server start anew, with all its connections lost.
+// restartAPIServer restarts a Machine's API server, dropping all its connections.
 func (c *cloud) start(machine string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,7 +113,7 @@ func (c *cloud) start(machine string) {
 	c.look()
 }
 
-// infra is an object of the infrastructure provider's.
+// infraObject returns an empty object in the infrastructure API group.
 func infra(kind, namespace, name string) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	u.SetAPIVersion("infrastructure.cluster.x-k8s.io/v1beta2")
@@ -123,11 +123,11 @@ func infra(kind, namespace, name string) *unstructured.Unstructured {
 	return u
 }
 
-// look has run look at all Machines.
+// enqueue requests a reconcile of all Machines.
 func (c *cloud) look() {
 	select {
 	case c.wake <- struct{}{}:
-	default: // it will
+	default: // A reconcile is already pending.
 	}
 }
 
@@ -192,7 +192,7 @@ func (c *cloud) machine(ctx context.Context, m *capiv1.Machine) error {
 		}
 		return nil
 	case dev.GetUID() == "":
-		return nil // it comes
+		return nil // The DevMachine does not exist yet.
 	}
 	address, given := c.addresses[m.Name]
 	if !given {
@@ -217,8 +217,8 @@ func (c *cloud) machine(ctx context.Context, m *capiv1.Machine) error {
 	return err
 }
 
-// dies says that a Machine's API server does: its member of etcd is removed, when the control plane's own hook has gone, or its
-// infrastructure is.
+// isShuttingDown reports whether a deleted Machine's API server should stop responding: either its
+// DevMachine is being deleted, or KubeadmControlPlane has removed its etcd member and cleanup hook.
 func dies(m *capiv1.Machine, dev *unstructured.Unstructured) bool {
 	_, inEtcd := m.Annotations[kcpv1.PreTerminateHookCleanupAnnotation]
 	return m.DeletionTimestamp != nil && (!inEtcd || dev.GetDeletionTimestamp() != nil)
@@ -234,8 +234,11 @@ func (c *cloud) giveAddress(ctx context.Context, dev *unstructured.Unstructured,
 	return c.hub.API.Status().Patch(ctx, infra(dev.GetKind(), dev.GetNamespace(), dev.GetName()), client.RawPatch(types.MergePatchType, patch))
 }
 
-// is says whether a condition is true. A Machine's API server runs from APIServerProvisioned on, but the in-memory infrastructure says before
-// that its Pod is ready. So a Machine that isn't the first gets its front a second sooner, with its Node: what answers behind it runs then.
+// hasCondition reports whether a condition of the DevMachine is True.
+//
+// The in-memory provider marks the API server Pod ready before it sets APIServerProvisioned. For
+// every Machine but the first, the shared backend is already running, so the caller starts the fake
+// API server earlier, at NodeProvisioned.
 func is(dev *unstructured.Unstructured, condition string) bool {
 	conditions, _, _ := unstructured.NestedSlice(dev.Object, "status", "conditions")
 	for _, c := range conditions {
@@ -246,7 +249,8 @@ func is(dev *unstructured.Unstructured, condition string) bool {
 	return false
 }
 
-// startFront starts the front of a Machine, with a certificate of its cluster's authority for its own address and the endpoint's.
+// startFakeAPIServer starts a Machine's API server. Its certificate is signed by the cluster CA and
+// covers the Machine's address and the control plane endpoint.
 func (c *cloud) startFront(ctx context.Context, m *capiv1.Machine, at netip.AddrPort) (*front, error) {
 	cluster, ca, dev := &capiv1.Cluster{}, &corev1.Secret{}, infra("DevCluster", m.Namespace, m.Spec.ClusterName)
 	if err := c.hub.API.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.ClusterName}, cluster); err != nil {
@@ -260,7 +264,7 @@ func (c *cloud) startFront(ctx context.Context, m *capiv1.Machine, at netip.Addr
 	}
 	port, found, err := unstructured.NestedInt64(dev.Object, "spec", "controlPlaneEndpoint", "port")
 	if err != nil || !found {
-		return nil, fmt.Errorf("DevCluster %s doesn't say where its API servers are (%w)", dev.GetName(), err)
+		return nil, fmt.Errorf("DevCluster %s has no spec.controlPlaneEndpoint.port (%w)", dev.GetName(), err)
 	}
 	authority, err := tls.X509KeyPair(ca.Data["tls.crt"], ca.Data["tls.key"])
 	if err != nil {

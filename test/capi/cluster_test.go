@@ -29,32 +29,34 @@ import (
 )
 
 const (
-	// clusterName is the Cluster's of testdata/cluster.yaml, and of all that belongs to it.
+	// clusterName is the name of the Cluster and its related objects in testdata/cluster.yaml.
 	clusterName = "prod"
-	// next is the version that a control plane is rolled out to. No byte of it runs.
+	// upgradeVersion is the target version of a rollout. No binaries of this version are run.
 	next = "v1.34.1"
-	// patience is how long Cluster API may take for a Machine or for all: about 20 s each while nothing else runs.
+	// machineTimeout bounds operations on one or more Machines. Each Machine takes about 20 s on an
+	// idle host.
 	patience = 6 * time.Minute
 )
 
 //go:embed testdata/cluster.yaml
 var clusterYAML []byte
 
-// cluster is a Cluster of Cluster API whose control plane is behind a load balancer of ours.
+// cluster is a Cluster API Cluster whose control plane is behind a Fairlead load balancer.
 type cluster struct {
-	t         testing.TB
-	hub       *hub
-	cloud     *cloud
-	namespace string
-	endpoint  netip.AddrPort
-	// loadBalancer is that of its control plane.
+	t            testing.TB
+	hub          *hub
+	cloud        *cloud
+	namespace    string
+	endpoint     netip.AddrPort
 	loadBalancer *clusterv1.LoadBalancer
 	members
-	// published is how long after its load balancer was served its endpoint was there, where that publishes it.
+	// publishDelay is the time from the LoadBalancer being programmed to the Cluster having an
+	// endpoint. It is zero with manualTargets.
 	published time.Duration
 }
 
-// startCluster makes a Cluster with one control plane Machine, behind a load balancer, and waits until Cluster API reaches it there.
+// startCluster creates a Cluster with one control plane Machine behind l, and waits until the
+// control plane is available.
 func (h *hub) startCluster(machines netip.Prefix, l *clusterv1.LoadBalancer, m members, observe func(context.Context, []capiv1.Machine) error) *cluster {
 	h.t.Helper()
 	began := time.Now()
@@ -72,27 +74,27 @@ func (h *hub) startCluster(machines netip.Prefix, l *clusterv1.LoadBalancer, m m
 	}
 	c.publish()
 	if m != written {
-		poll.Eventually(h.t, soon, "the endpoint of "+l.Namespace+" to be seen", func(context.Context) error { return seen.has(1) })
+		poll.Eventually(h.t, soon, "the endpoint of "+l.Namespace+" to be published", func(context.Context) error { return seen.has(1) })
 		c.published = seen.delays()[0]
-		h.t.Logf("%s: endpoint published %s after its load balancer was served", c.namespace, c.published.Round(time.Millisecond))
+		h.t.Logf("%s: endpoint published %s after the LoadBalancer was programmed", c.namespace, c.published.Round(time.Millisecond))
 		if *all && c.published > promptly {
-			h.t.Errorf("its endpoint was published %s after its load balancer was served", c.published)
+			h.t.Errorf("endpoint published too late: %s after the LoadBalancer was programmed", c.published)
 		}
 	}
 	c.settle(1)
-	h.t.Logf("%s: one member after %s", c.namespace, time.Since(began).Round(time.Second))
+	h.t.Logf("%s: first replica available after %s", c.namespace, time.Since(began).Round(time.Second))
 	return c
 }
 
-// in is the same cluster in a test of its own.
+// forTest returns a copy of c that reports failures to t.
 func (c *cluster) in(t testing.TB) *cluster {
 	same := *c
 	same.t, same.hub = t, c.hub.in(t)
 	return &same
 }
 
-// publish says where the Cluster's control plane is, unless its load balancer does, waits until the Cluster says so too, and lets the
-// infrastructure go on.
+// publish waits until the Cluster has its endpoint and then unpauses the DevCluster. With
+// manualTargets, it first creates the ClusterEndpoint.
 func (c *cluster) publish() {
 	c.t.Helper()
 	if c.members == written {
@@ -103,7 +105,7 @@ func (c *cluster) publish() {
 	kubetest.WaitSlow(c.t, c.hub.API, c.object(), soon, "endpoint "+c.endpoint.String(), func(o *capiv1.Cluster) error {
 		e := o.Spec.ControlPlaneEndpoint
 		if got := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))); got != c.endpoint.String() {
-			return fmt.Errorf("it has %s", got)
+			return fmt.Errorf("got endpoint %s", got)
 		}
 		return nil
 	})
@@ -119,26 +121,27 @@ func (c *cluster) controlPlane() *kcpv1.KubeadmControlPlane {
 	return &kcpv1.KubeadmControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: clusterName}}
 }
 
-// settle waits until the control plane is as it is wanted, with that many members, all available, and none besides.
+// waitForReplicas waits until the control plane has exactly the given number of replicas, all up to
+// date and available.
 func (c *cluster) settle(replicas int32) {
 	c.t.Helper()
-	kubetest.WaitSlow(c.t, c.hub.API, c.controlPlane(), patience, fmt.Sprintf("%d members", replicas), func(p *kcpv1.KubeadmControlPlane) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.controlPlane(), patience, fmt.Sprintf("%d replicas", replicas), func(p *kcpv1.KubeadmControlPlane) error {
 		if p.Status.ObservedGeneration != p.Generation {
-			return fmt.Errorf("its controller has seen generation %d, not %d", p.Status.ObservedGeneration, p.Generation)
+			return fmt.Errorf("observedGeneration = %d, want %d", p.Status.ObservedGeneration, p.Generation)
 		}
 		s := p.Status
 		all, current, available := ptr.Deref(s.Replicas, 0), ptr.Deref(s.UpToDateReplicas, 0), ptr.Deref(s.AvailableReplicas, 0)
 		if all != replicas || current != replicas || available != replicas {
-			return fmt.Errorf("of %d members %d are up to date, and %d available: %v", all, current, available, whatIsWrong(s.Conditions))
+			return fmt.Errorf("got %d replicas, %d up to date, %d available: %v", all, current, available, whatIsWrong(s.Conditions))
 		}
-		if has := len(c.machines()); has != int(replicas) { // the control plane may not count one that is about to be gone
+		if has := len(c.machines()); has != int(replicas) { // The replica count may omit a Machine that is being deleted.
 			return fmt.Errorf("there are %d Machines", has)
 		}
 		return nil
 	})
 }
 
-// whatIsWrong are the messages of conditions.
+// conditionMessages formats the conditions that have a message.
 func whatIsWrong(conditions []metav1.Condition) (all []string) {
 	for _, c := range conditions {
 		if c.Message != "" {
@@ -148,13 +151,13 @@ func whatIsWrong(conditions []metav1.Condition) (all []string) {
 	return all
 }
 
-// scale has the control plane have that many members, and waits until it has.
+// scale sets the number of control plane replicas and waits until they are available.
 func (c *cluster) scale(replicas int32) {
 	c.t.Helper()
 	c.change(fmt.Sprintf(`{"spec":{"replicas":%d}}`, replicas), replicas)
 }
 
-// rollOut has each member replaced by one of another version, and waits until they are.
+// rollOut upgrades the control plane to version and waits until all Machines are replaced.
 func (c *cluster) rollOut(version string, replicas int32) {
 	c.t.Helper()
 	c.change(fmt.Sprintf(`{"spec":{"version":%q}}`, version), replicas)
@@ -168,7 +171,6 @@ func (c *cluster) change(patch string, replicas int32) {
 	c.t.Logf("%s: %s after %s", c.namespace, patch, time.Since(began).Round(time.Second))
 }
 
-// machines are the Machines that there are.
 func (c *cluster) machines() []capiv1.Machine {
 	c.t.Helper()
 	list := &capiv1.MachineList{}
@@ -185,7 +187,6 @@ func (c *cluster) machine(name string) *capiv1.Machine {
 	return m
 }
 
-// front is the API server of a Machine.
 func (c *cluster) front(machine string) *front {
 	c.t.Helper()
 	f, err := c.cloud.front(machine)
@@ -193,7 +194,8 @@ func (c *cluster) front(machine string) *front {
 	return f
 }
 
-// healthCheck has Cluster API replace control plane Machines that somebody marks.
+// healthCheck returns a MachineHealthCheck that makes Cluster API replace control plane Machines
+// annotated for remediation.
 func (c *cluster) healthCheck() *capiv1.MachineHealthCheck {
 	return &capiv1.MachineHealthCheck{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: clusterName},
@@ -203,33 +205,31 @@ func (c *cluster) healthCheck() *capiv1.MachineHealthCheck {
 	}
 }
 
-// replaced waits until a Machine is gone, and the control plane has that many members again.
+// waitForReplacement waits until m is deleted and the control plane is back at the given size.
 func (c *cluster) replaced(m *capiv1.Machine, replicas int32) {
 	c.t.Helper()
 	c.gone(m)
 	c.settle(replicas)
 }
 
-// gone waits until a Machine is.
 func (c *cluster) gone(m *capiv1.Machine) {
 	c.t.Helper()
 	poll.Eventually(c.t, patience, kubetest.Describe(m)+" to be gone", func(ctx context.Context) error {
 		has := &capiv1.Machine{}
 		err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(m), has)
 		if err == nil && has.UID == m.UID {
-			return fmt.Errorf("it is there: %v", whatIsWrong(has.Status.Conditions))
+			return fmt.Errorf("still exists: %v", whatIsWrong(has.Status.Conditions))
 		}
 		return client.IgnoreNotFound(err)
 	})
 }
 
-// patch changes a Machine.
 func (c *cluster) patch(m *capiv1.Machine, patch string) {
 	c.t.Helper()
 	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), m, client.RawPatch(types.MergePatchType, []byte(patch))))
 }
 
-// visited begins to visit the control plane, as its kubeconfig says how.
+// startTraffic starts a client that uses the server and CA from the Cluster's kubeconfig.
 func (c *cluster) visited() *visitor {
 	c.t.Helper()
 	secret := &corev1.Secret{}
@@ -237,7 +237,7 @@ func (c *cluster) visited() *visitor {
 	config, err := clientcmd.RESTConfigFromKubeConfig(secret.Data["value"])
 	kubetest.Must(c.t, err)
 	if want := "https://" + c.endpoint.String(); config.Host != want {
-		c.t.Fatalf("the kubeconfig leads to %s, not by the load balancer at %s", config.Host, want)
+		c.t.Fatalf("kubeconfig server = %s, want the load balancer at %s", config.Host, want)
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(config.CAData) {
@@ -246,7 +246,7 @@ func (c *cluster) visited() *visitor {
 	return startVisitor(c.t, config.Host, &tls.Config{RootCAs: roots})
 }
 
-// delete deletes the Cluster, and waits until nothing of it is left.
+// delete deletes the Cluster and waits until it is gone.
 func (c *cluster) delete() {
 	c.t.Helper()
 	began := time.Now()
@@ -254,7 +254,7 @@ func (c *cluster) delete() {
 	poll.Eventually(c.t, patience, "Cluster "+c.namespace+"/"+clusterName+" to be gone", func(ctx context.Context) error {
 		err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(c.object()), c.object())
 		if err == nil {
-			return fmt.Errorf("it is there, with %d Machines", len(c.machines()))
+			return fmt.Errorf("still exists with %d Machines", len(c.machines()))
 		}
 		return client.IgnoreNotFound(err)
 	})

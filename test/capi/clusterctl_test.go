@@ -35,38 +35,39 @@ import (
 const (
 	firstRelease, nextRelease = "v0.1.0", "v0.1.1"
 	image                     = "registry.example/fairlead:"
-	// clusters is the namespace that is moved.
+	// moveNamespace is the namespace that clusterctl moves.
 	clusters = "clusters"
 )
 
-// Cluster API's own command installs Fairlead, upgrades it, moves what it serves to another management cluster, and takes it away. Beside it
-// are the kinds of Cluster API's core, without its programs, and of cert-manager those two that the command tries at each init.
+// TestClusterctl runs clusterctl init, upgrade, move and delete on Fairlead. The clusters have the
+// Cluster API core CRDs and the two cert-manager CRDs that init probes, but none of their
+// controllers.
 func TestClusterctl(t *testing.T) {
 	c := newClusterctl(t)
 	from, to := management(t, "from"), management(t, "to")
 
 	_, err := c.run(t, "init", "--kubeconfig="+from.Kubeconfig(), "--core=cluster-api", "--bootstrap=-", "--control-plane=-", "--addon=fairlead:"+firstRelease)
 	if err == nil || !strings.Contains(err.Error(), "FAIRLEAD_IMAGE") {
-		t.Fatalf("without an image: %v", err)
+		t.Fatalf("init without an image: got %v, want an error that names FAIRLEAD_IMAGE", err)
 	}
 	c.image = image + firstRelease
 	c.init(t, from, firstRelease)
 	policy := from.uid(policyOfProxies())
 	if plan := c.must(t, "upgrade", "plan", "--kubeconfig="+from.Kubeconfig()); !strings.Contains(plan, nextRelease) {
-		t.Errorf("the plan has no %s:\n%s", nextRelease, plan)
+		t.Errorf("upgrade plan does not list %s:\n%s", nextRelease, plan)
 	}
 	c.image = image + nextRelease
 	c.must(t, "upgrade", "apply", "--kubeconfig="+from.Kubeconfig(), "--addon=fairlead:"+nextRelease)
 	from.isInstalled(c.release(nextRelease), c.image)
 	c.init(t, to, nextRelease)
 	if uid := from.uid(policyOfProxies()); uid != policy {
-		t.Error("the policy that holds proxies to their names was another one in between")
+		t.Error("the upgrade recreated the proxy admission policy")
 	}
 
 	manager := from.startManager(9410)
 	to.startManager(9411)
 	moved := from.movable()
-	to.state = from.state // of the proxy, which follows
+	to.state = from.state // The proxy keeps its state directory when it switches hubs.
 	carried := from.carry(moved.cluster(), to)
 	c.must(t, "move", "--dry-run", "--namespace="+clusters, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
 	if o := moved.cluster(); from.API.Get(t.Context(), client.ObjectKeyFromObject(o), o) != nil || ptr.Deref(o.Spec.Paused, false) {
@@ -77,22 +78,22 @@ func TestClusterctl(t *testing.T) {
 	carried.are(from, to)
 
 	if _, err := c.run(t, "delete", "--kubeconfig="+to.Kubeconfig(), "--addon=fairlead", "--include-crd"); err == nil || !strings.Contains(err.Error(), "existing objects") {
-		t.Errorf("kinds are taken away that are used: %v", err)
+		t.Errorf("delete --include-crd: got %v, want an error about existing objects", err)
 	}
-	if err := manager.Kill(); err != nil { // as the kubelet would
+	if err := manager.Kill(); err != nil { // There is no kubelet to stop the manager.
 		t.Fatal(err)
 	}
 	c.must(t, "delete", "--kubeconfig="+from.Kubeconfig(), "--addon=fairlead")
 	from.isGone()
 	if uid := from.uid(policyOfProxies()); uid != policy {
-		t.Error("the policy that holds proxies to their names went with the manager")
+		t.Error("clusterctl delete did not preserve the proxy admission policy")
 	}
 }
 
-// clusterctl is Cluster API's command, with a repository on disk.
+// clusterctl runs the clusterctl binary with a local provider repository.
 type clusterctl struct {
 	path, config, home, repository string
-	// image of the manager; empty: nobody says one.
+	// image is the value of FAIRLEAD_IMAGE. If it is empty, the variable is not set.
 	image string
 }
 
@@ -111,7 +112,7 @@ func newClusterctl(t *testing.T) *clusterctl {
 
 	kinds, err := filepath.Glob(filepath.Join(built, "crd", "*.yaml"))
 	if err != nil || len(kinds) == 0 {
-		t.Fatalf("Cluster API's kinds are missing; run `make capi clusterctl` (%v)", err)
+		t.Fatalf("Cluster API CRDs are missing; run `make capi clusterctl` (%v)", err)
 	}
 	core := []string{"apiVersion: v1\nkind: Namespace\nmetadata: {name: capi-system}\n"}
 	for _, file := range kinds {
@@ -136,13 +137,13 @@ releaseSeries: [{major: 1, minor: 14, contract: v1beta2}]
 	return c
 }
 
-// init installs a release, and what is applied once for proxies.
+// init installs a release and applies its proxies.yaml.
 func (c *clusterctl) init(t *testing.T, h *hub, release string) {
 	t.Helper()
 	c.must(t, "init", "--kubeconfig="+h.Kubeconfig(), "--core=cluster-api", "--bootstrap=-", "--control-plane=-", "--addon=fairlead:"+release)
 	h.isInstalled(c.release(release), c.image)
 	for _, o := range documents(h, filepath.Join(c.release(release), "proxies.yaml")) {
-		if group := (&unstructured.Unstructured{Object: o}).GroupVersionKind().Group; group != "flowcontrol.apiserver.k8s.io" { // which is switched off here
+		if group := (&unstructured.Unstructured{Object: o}).GroupVersionKind().Group; group != "flowcontrol.apiserver.k8s.io" { // The test API server disables this group.
 			h.Ensure(h.t, &unstructured.Unstructured{Object: o})
 		}
 	}
@@ -158,7 +159,7 @@ func command(t *testing.T, name string, args ...string) {
 	}
 }
 
-// release is the folder of a version.
+// releaseDir returns the repository directory for version.
 func (c *clusterctl) release(version string) string {
 	return filepath.Join(c.repository, "addon-fairlead", version)
 }
@@ -186,10 +187,11 @@ func (c *clusterctl) must(t *testing.T, args ...string) string {
 	return out
 }
 
-// management is an API server that has nothing but the two kinds of cert-manager.
+// startManagementCluster starts an API server with only the cert-manager Issuer and Certificate
+// CRDs.
 func management(t *testing.T, name string) *hub {
 	t.Helper()
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
 	h := startHub(t, name, t.TempDir())
 	for _, kind := range []string{"Issuer", "Certificate"} {
 		plural := strings.ToLower(kind) + "s"
@@ -203,7 +205,7 @@ func management(t *testing.T, name string) *hub {
 			},
 		}})
 	}
-	for _, kind := range []string{"Issuer", "Certificate"} { // the command looks for cert-manager elsewhere when it finds one missing
+	for _, kind := range []string{"Issuer", "Certificate"} { // clusterctl tries to download cert-manager if either is missing.
 		poll.Eventually(t, soon, kind+" to be served", func(context.Context) error {
 			_, err := h.API.RESTMapper().RESTMapping(schema.GroupKind{Group: "cert-manager.io", Kind: kind}, "v1")
 			return err
@@ -226,7 +228,7 @@ func (h *hub) uid(o client.Object) string {
 	return string(o.GetUID())
 }
 
-// isInstalled holds the hub to a release: each object is there as the file says it.
+// checkInstalled checks that every object in the release exists and matches its manifest.
 func (h *hub) isInstalled(release, image string) {
 	h.t.Helper()
 	all := documents(h, filepath.Join(release, "addon-components.yaml"))
@@ -249,17 +251,18 @@ func (h *hub) isInstalled(release, image string) {
 	if err := h.API.Get(h.t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "addon-fairlead"}, provider); err != nil {
 		h.t.Error(err)
 	} else if provider.Object["version"] != filepath.Base(release) {
-		h.t.Errorf("the inventory says version %v", provider.Object["version"])
+		h.t.Errorf("clusterctl inventory has unexpected version %v", provider.Object["version"])
 	}
 }
 
-// covers says what of want isn't in got, at a path. What an API server adds is no difference.
+// checkSubset returns an error unless got contains all fields of want. It ignores extra fields,
+// such as API server defaults.
 func covers(got, want any, at, image string) error {
 	switch w := want.(type) {
 	case map[string]any:
 		g, ok := got.(map[string]any)
 		if !ok {
-			return fmt.Errorf("%s is %v, not %v", at, got, want)
+			return fmt.Errorf("%s = %v, want %v", at, got, want)
 		}
 		for k, v := range w {
 			if err := covers(g[k], v, at+"."+k, image); err != nil {
@@ -270,7 +273,7 @@ func covers(got, want any, at, image string) error {
 	case []any:
 		g, ok := got.([]any)
 		if !ok || len(g) != len(w) {
-			return fmt.Errorf("%s is %v, not %v", at, got, want)
+			return fmt.Errorf("%s = %v, want %v", at, got, want)
 		}
 		for i, v := range w {
 			if err := covers(g[i], v, fmt.Sprintf("%s[%d]", at, i), image); err != nil {
@@ -282,44 +285,44 @@ func covers(got, want any, at, image string) error {
 		if w == "${FAIRLEAD_IMAGE}" {
 			want = image
 		}
-	case float64: // as all numbers of a file
+	case float64: // Numbers in manifests decode as float64.
 		if g, ok := got.(int64); ok {
 			got = float64(g)
 		}
 	}
 	if !reflect.DeepEqual(got, want) {
-		return fmt.Errorf("%s is %v, not %v", at, got, want)
+		return fmt.Errorf("%s = %v, want %v", at, got, want)
 	}
 	return nil
 }
 
-// isGone holds the hub to having no manager any more, and all kinds still.
+// checkUninstalled checks that the manager is removed and the CRDs remain.
 func (h *hub) isGone() {
 	h.t.Helper()
 	for kind, o := range map[string]client.Object{
 		"Deployment":     &unstructured.Unstructured{Object: map[string]any{"apiVersion": "apps/v1", "kind": "Deployment"}},
 		"ServiceAccount": &corev1.ServiceAccount{},
 	} {
-		poll.Eventually(h.t, soon, kind+" to go", func(ctx context.Context) error {
+		poll.Eventually(h.t, soon, kind+" to be deleted", func(ctx context.Context) error {
 			if err := h.API.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, o); !apierrors.IsNotFound(err) {
-				return fmt.Errorf("it is there (%w)", err)
+				return fmt.Errorf("want NotFound, got %w", err)
 			}
 			return nil
 		})
 	}
 	if err := h.API.List(h.t.Context(), &clusterv1.LoadBalancerList{}); err != nil {
-		h.t.Errorf("LoadBalancers are served no more: %v", err)
+		h.t.Errorf("listing LoadBalancers after uninstalling: %v", err)
 	}
 }
 
-// startManager starts our manager with the rights that clusterctl installed.
+// startManager starts the manager with the RBAC permissions that clusterctl installed.
 func (h *hub) startManager(port int) *testkit.Process {
 	h.t.Helper()
 	return kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: kubetest.Build(h.t, "cmd/fairlead"), Args: []string{"manager",
 		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), fmt.Sprintf("--metrics-address=127.0.0.1:%d", port)}})
 }
 
-// movables are a Cluster and what of ours goes with it.
+// movedObjects records the specs of the Fairlead objects that must move with a Cluster.
 type movables struct {
 	t  testing.TB
 	lb clusterv1.LoadBalancerSpec
@@ -330,7 +333,8 @@ func (m *movables) cluster() *capiv1.Cluster {
 	return &capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: "my-cluster"}}
 }
 
-// movable makes a Cluster with a control plane that somebody else runs, a LoadBalancer and a ClusterEndpoint that nobody owns.
+// createObjectsToMove creates a Cluster with an ExternalControlPlane, plus a LoadBalancer and a
+// ClusterEndpoint without owner references.
 func (h *hub) movable() *movables {
 	h.t.Helper()
 	m := &movables{t: h.t}
@@ -338,7 +342,7 @@ func (h *hub) movable() *movables {
 	cluster := m.cluster()
 	cluster.Spec.ControlPlaneRef = capiv1.ContractVersionedObjectReference{APIGroup: controlplanev1.GroupVersion.Group, Kind: "ExternalControlPlane", Name: named.Name}
 	h.Ensure(h.t, kubetest.Namespace(clusters), cluster)
-	// What Cluster API's core would say: nothing of it may be on its way when a Cluster moves.
+	// clusterctl moves only fully provisioned Clusters, so set the status as Cluster API would.
 	change(h, cluster, h.API.Status().Patch, func() {
 		cluster.Status.Initialization = capiv1.ClusterInitializationStatus{InfrastructureProvisioned: ptr.To(true), ControlPlaneInitialized: ptr.To(true)}
 		meta.SetStatusCondition(&cluster.Status.Conditions, metav1.Condition{Type: capiv1.ClusterControlPlaneInitializedCondition, Status: metav1.ConditionTrue, Reason: capiv1.ClusterControlPlaneInitializedReason})
@@ -350,9 +354,9 @@ func (h *hub) movable() *movables {
 	ep := &clusterv1.ClusterEndpoint{ObjectMeta: named, Spec: clusterv1.ClusterEndpointSpec{Cluster: cluster.Name, Host: "api.example.com", Port: 6443, Type: clusterv1.ClusterEndpointExternalControlPlane}}
 	h.Ensure(h.t, &controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: cluster.Name, OwnerReferences: []metav1.OwnerReference{owner}}}, lb, ep)
 	kubetest.WaitSlow(h.t, h.API, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
-	kubetest.WaitSlow(h.t, h.API, lb, soon, "seen by the manager", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(h.t, h.API, lb, soon, "to be reconciled", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Conditions) == 0 {
-			return errors.New("it has no condition yet")
+			return errors.New("no conditions yet")
 		}
 		return nil
 	})
@@ -360,7 +364,7 @@ func (h *hub) movable() *movables {
 	return m
 }
 
-// change writes what f changes of an object that others write too.
+// patchStatus patches only the fields that f changes, to avoid conflicts with controllers.
 func change[T client.Object](h *hub, o T, patch func(context.Context, client.Object, client.Patch, ...client.SubResourcePatchOption) error, f func()) {
 	h.t.Helper()
 	before := o.DeepCopyObject().(client.Object)
@@ -368,13 +372,14 @@ func change[T client.Object](h *hub, o T, patch func(context.Context, client.Obj
 	kubetest.Must(h.t, patch(h.t.Context(), o, client.MergeFrom(before)))
 }
 
-// are holds both hubs to the move: all is in one as it was in the other, which has nothing left of it.
+// checkMoved checks that the objects arrived unchanged on the new hub and are gone from the old
+// one.
 func (m *movables) are(from, to *hub) {
 	m.t.Helper()
 	cluster := m.cluster()
-	kubetest.WaitSlow(m.t, to.API, cluster, soon, "to go on", func(c *capiv1.Cluster) error {
+	kubetest.WaitSlow(m.t, to.API, cluster, soon, "to be unpaused and keep its endpoint", func(c *capiv1.Cluster) error {
 		if ptr.Deref(c.Spec.Paused, false) || c.Spec.ControlPlaneEndpoint.Host != m.ep.Host {
-			return fmt.Errorf("it is %+v", c.Spec)
+			return fmt.Errorf("got spec %+v", c.Spec)
 		}
 		return nil
 	})
@@ -382,25 +387,25 @@ func (m *movables) are(from, to *hub) {
 	ep := &clusterv1.ClusterEndpoint{ObjectMeta: m.cluster().ObjectMeta}
 	xcp := &controlplanev1.ExternalControlPlane{ObjectMeta: m.cluster().ObjectMeta}
 	kubetest.WaitSlow(m.t, to.API, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
-	kubetest.WaitSlow(m.t, to.API, lb, soon, "seen by the manager", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(m.t, to.API, lb, soon, "to be reconciled", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Conditions) == 0 {
-			return errors.New("it has no condition yet")
+			return errors.New("no conditions yet")
 		}
 		return nil
 	})
 	if !reflect.DeepEqual(lb.Spec, m.lb) || !reflect.DeepEqual(ep.Spec, m.ep) {
-		m.t.Errorf("there they are\n%+v\n%+v\nand were\n%+v\n%+v", lb.Spec, ep.Spec, m.lb, m.ep)
+		m.t.Errorf("specs after the move:\n%+v\n%+v\nwant:\n%+v\n%+v", lb.Spec, ep.Spec, m.lb, m.ep)
 	}
-	kubetest.WaitSlow(m.t, to.API, xcp, soon, "the Cluster's", func(x *controlplanev1.ExternalControlPlane) error {
+	kubetest.WaitSlow(m.t, to.API, xcp, soon, "to be owned by the Cluster", func(x *controlplanev1.ExternalControlPlane) error {
 		if len(x.OwnerReferences) != 1 || x.OwnerReferences[0].UID != cluster.UID {
-			return fmt.Errorf("its owners are %v", x.OwnerReferences)
+			return fmt.Errorf("got owners %v", x.OwnerReferences)
 		}
 		return nil
 	})
 	for _, o := range []client.Object{m.cluster(), lb, ep, xcp} {
 		poll.Eventually(m.t, soon, kubetest.Describe(o)+" to be gone", func(ctx context.Context) error {
 			if err := from.API.Get(ctx, client.ObjectKeyFromObject(o), o); !apierrors.IsNotFound(err) {
-				return fmt.Errorf("it is there (%w)", err)
+				return fmt.Errorf("want NotFound, got %w", err)
 			}
 			return nil
 		})

@@ -20,7 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// externalControlPlane has Cluster API take a control plane that it didn't make, which is the hub's own, and make what a worker joins it with.
+// testExternalControlPlane checks that Cluster API accepts an ExternalControlPlane and generates
+// bootstrap data for a worker. The hub's API server acts as the control plane.
 func externalControlPlane(h *hub) {
 	const namespace, name = "external", "elsewhere"
 	kubeconfig, err := os.ReadFile(h.Kubeconfig())
@@ -51,10 +52,10 @@ func externalControlPlane(h *hub) {
 	kubetest.WaitSlow(h.t, h.API, cluster, soon, "initialized and available", func(c *capiv1.Cluster) error {
 		e := c.Spec.ControlPlaneEndpoint
 		if got := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))); got != at.String() {
-			return fmt.Errorf("its endpoint is %s", got)
+			return fmt.Errorf("got endpoint %s", got)
 		}
 		if i := c.Status.Initialization; !ptr.Deref(i.InfrastructureProvisioned, false) || !ptr.Deref(i.ControlPlaneInitialized, false) {
-			return fmt.Errorf("its initialization is %+v", i)
+			return fmt.Errorf("got status.initialization %+v", i)
 		}
 		return isTrue(c.Status.Conditions, capiv1.ClusterControlPlaneAvailableCondition)
 	})
@@ -69,16 +70,16 @@ func externalControlPlane(h *hub) {
 		NodeRegistration: bootstrapv1.NodeRegistrationOptions{CRISocket: "unix:///run/containerd/containerd.sock"},
 	}}}
 	h.Ensure(h.t, authority, config, worker)
-	kubetest.WaitSlow(h.t, h.API, config, patience, "what a worker joins with", func(c *bootstrapv1.KubeadmConfig) error {
+	kubetest.WaitSlow(h.t, h.API, config, patience, "to have bootstrap data", func(c *bootstrapv1.KubeadmConfig) error {
 		if !ptr.Deref(c.Status.Initialization.DataSecretCreated, false) {
-			return fmt.Errorf("there is none: %v", whatIsWrong(c.Status.Conditions))
+			return fmt.Errorf("no bootstrap data Secret: %v", whatIsWrong(c.Status.Conditions))
 		}
 		return nil
 	})
 	h.deleteCluster(cluster)
 }
 
-// deleteCluster deletes a Cluster, and waits until Cluster API has.
+// deleteCluster deletes a Cluster and waits until it is gone.
 func (h *hub) deleteCluster(cluster *capiv1.Cluster) {
 	h.t.Helper()
 	h.Delete(h.t, cluster)
@@ -86,6 +87,6 @@ func (h *hub) deleteCluster(cluster *capiv1.Cluster) {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(cluster), cluster); err != nil {
 			return client.IgnoreNotFound(err)
 		}
-		return fmt.Errorf("it is there: %v", whatIsWrong(cluster.Status.Conditions))
+		return fmt.Errorf("still exists: %v", whatIsWrong(cluster.Status.Conditions))
 	})
 }

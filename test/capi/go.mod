@@ -4,7 +4,7 @@ go 1.26.0
 
 replace fairlead.dev/fairlead => ../..
 
-// The main module's version, where Cluster API's kinds want a newer one: else all of Kubernetes is compiled again for this module alone.
+// Use the main module's version, although Cluster API requires a newer one, to avoid compiling Kubernetes twice.
 replace github.com/go-logr/logr => github.com/go-logr/logr v1.4.3
 
 require (

@@ -27,49 +27,52 @@ import (
 )
 
 const (
-	// soon bounds what should take a moment; it is never a claim.
+	// waitTimeout is a generous limit for fast operations, not a performance requirement.
 	soon = 2 * time.Minute
 )
 
-// dataPlane is one that stories are told over. It has a pool of one proxy, a class and an AddressPool, all of its name; or, as those of
-// others_test.go, no proxy, but classes that others serve.
+// dataPlane is a load balancer implementation under test. A proxy data plane has one proxy, and its
+// proxy pool, class and AddressPool share its name. See backends_test.go for those without a proxy.
 type dataPlane struct {
 	name string
-	// addresses are for load balancers of Tenants.
+	// addresses is the CIDR for tenant load balancers.
 	addresses string
 	args      []string
-	// serve makes the class of a name that somebody else serves; nil: proxies do.
+	// classSpec returns the spec of the named class and creates any objects it needs. It is nil for
+	// proxy data planes.
 	serve func(h *hub, class string) v1alpha1.LoadBalancerClassSpec
-	// machines is the format of a world's subnet of Machines, by its number; "": one of loopback's.
+	// machines is a format string for the Machine subnet that takes the variant's number. If it is
+	// empty, a loopback subnet is used.
 	machines string
-	// leaves is how long a Machine may be held after it has been taken out; 0: watchesEnd.
+	// drainTimeout overrides defaultDrainTimeout if it is not zero.
 	leaves time.Duration
 }
 
 var dataPlanes = []dataPlane{
-	// A connection is tried on one member alone, as by load balancers that can't do better: nothing but the removal of members
-	// from them saves a request.
+	// Disable connection retries, which would hide a target that is removed too late.
 	{name: "builtin", addresses: "127.78.0.0/24", args: []string{"--metrics-address=127.0.0.1:9401", "--connect-attempts=1"}},
 	{name: "nftables", addresses: "127.78.1.0/24", args: []string{"--metrics-address=127.0.0.1:9402"}},
 }
 
-// hub is a management cluster: Cluster API's own programs, our manager, and a proxy of each data plane.
+// hub is a management cluster that runs Cluster API, the Fairlead manager and one proxy per data
+// plane.
 type hub struct {
 	*kubetest.Cluster
 	t    testing.TB
-	life testing.TB // for as long as which the hub is there
-	// manager, or the agent where the hub is elsewhere, is started again whenever it ends, until stopManager.
+	life testing.TB // the test whose cleanup stops the hub
+	// manager is the manager process, or the agent if the hub is remote. It is restarted on exit
+	// until stopManager is called.
 	manager     *testkit.Process
 	stopManager func()
-	// proxies by their data plane.
+	// proxies is keyed by data plane name.
 	proxies map[string]*testkit.Process
-	state   string // where proxies keep their files
+	state   string // parent of the proxies' state directories
 	program string
 }
 
 func newHub(t testing.TB) *hub {
 	t.Helper()
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
 	h := startHub(t, "hub", t.TempDir())
 	h.installKinds(filepath.Join(root(t), "bin", "capi", "crd"))
 	h.startProviders()
@@ -80,7 +83,7 @@ func newHub(t testing.TB) *hub {
 	return h
 }
 
-// proxied has a data plane's proxy run, and a class and addresses for it.
+// startProxy creates the class and AddressPool of a data plane and starts its proxy.
 func (h *hub) proxied(p dataPlane) {
 	h.t.Helper()
 	h.Ensure(h.t,
@@ -90,7 +93,7 @@ func (h *hub) proxied(p dataPlane) {
 	h.proxies[p.name] = kubetest.StartProcess(h.t, h.proxy(p))
 }
 
-// startHub starts a hub in which nothing is installed. state is where its proxies keep their files.
+// startHub starts an empty cluster. Its proxies keep their files in the directory state.
 func startHub(t testing.TB, name, state string) *hub {
 	t.Helper()
 	h := &hub{
@@ -102,14 +105,14 @@ func startHub(t testing.TB, name, state string) *hub {
 	return h
 }
 
-// in is the same hub in a test of its own.
+// forTest returns a copy of h that reports failures to t.
 func (h *hub) in(t testing.TB) *hub {
 	same := *h
 	same.t = t
 	return &same
 }
 
-// startFairlead installs our kinds and rights, and starts our manager with those that it gets where it is installed.
+// startFairlead installs the CRDs and RBAC, and starts the manager under its ServiceAccount.
 func (h *hub) startFairlead(metrics string) {
 	h.t.Helper()
 	h.Install(h.t, crd.Install, rbac.InstallHub, rbac.InstallClusterAPI)
@@ -118,7 +121,7 @@ func (h *hub) startFairlead(metrics string) {
 	h.stopManager = h.kept(h.manager)
 }
 
-// kept has a program run until stop is called, however often it ends.
+// supervise restarts p whenever it exits, until stop is called.
 func (h *hub) kept(p *testkit.Process) (stop func()) {
 	stopRestarting := kubetest.Supervise(h.t, p)
 	return func() {
@@ -131,7 +134,7 @@ func (h *hub) kept(p *testkit.Process) (stop func()) {
 	}
 }
 
-// proxy is what runs the one proxy of a data plane, with the rights that it gets here.
+// proxyCommand returns the command that runs a data plane's proxy with credentials for this hub.
 func (h *hub) proxy(p dataPlane) testkit.Command {
 	h.t.Helper()
 	name := p.name + "-1"
@@ -139,7 +142,7 @@ func (h *hub) proxy(p dataPlane) testkit.Command {
 		"--dataplane=" + p.name, "--kubeconfig=" + h.ProxyKubeconfig(h.t, name), "--state-dir=" + filepath.Join(h.state, p.name)}, p.args...)}
 }
 
-// root is the folder of the main module.
+// root returns the directory of the main module.
 func root(t testing.TB) string {
 	t.Helper()
 	dir, err := testkit.ModuleRoot()
@@ -147,7 +150,7 @@ func root(t testing.TB) string {
 	return dir
 }
 
-// tenant makes a Tenant, whose targets lie in a subnet, and waits for its namespace.
+// createTenant creates a Tenant with the given target CIDR and waits until it is ready.
 func (h *hub) tenant(name string, targets netip.Prefix, p dataPlane) {
 	h.t.Helper()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{targets.String()}, DefaultClass: p.name}}
@@ -158,7 +161,8 @@ func (h *hub) tenant(name string, targets netip.Prefix, p dataPlane) {
 	kubetest.WaitSlow(h.t, h.API, tn, soon, "Ready", func(tn *v1alpha1.Tenant) error { return isTrue(tn.Status.Conditions, "Ready") })
 }
 
-// operators makes a namespace of no Tenant, as Machines may be held in alone, and has load balancers there be served by a data plane.
+// createOperatorNamespace creates a namespace and a class of the same name for p. The namespace
+// belongs to no Tenant, because Machine hooks are not allowed in tenant namespaces.
 func (h *hub) operators(name, addresses string, p dataPlane) {
 	h.t.Helper()
 	h.Ensure(h.t, kubetest.Namespace(name))
@@ -174,12 +178,12 @@ func (h *hub) operators(name, addresses string, p dataPlane) {
 	)
 }
 
-// served waits until a load balancer is served, and returns where.
+// waitForProgrammed waits until l is programmed and returns its endpoint.
 func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
 	h.t.Helper()
 	kubetest.WaitSlow(h.t, h.API, l, soon, "served", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Addresses) == 0 {
-			return fmt.Errorf("it has no address: %v", whatIsWrong(l.Status.Conditions))
+			return fmt.Errorf("no address: %v", whatIsWrong(l.Status.Conditions))
 		}
 		return isTrue(l.Status.Conditions, clusterv1.ConditionProgrammed)
 	})
@@ -188,7 +192,7 @@ func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
 	return netip.AddrPortFrom(address, apiServerPort)
 }
 
-// isTrue says why a condition isn't.
+// checkTrue returns an error unless the condition is True.
 func isTrue(conditions []metav1.Condition, kind string) error {
 	return kubetest.CheckCondition(conditions, kind, metav1.ConditionTrue, "")
 }

@@ -14,14 +14,14 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-// lan is the one address that isn't loopback's. The kernel has this host's own connections come from it where nftables hides who
-// made them, for loopback's own address is none that may be used for that.
+// lan is the source address for local connections that nftables masquerades. The kernel cannot
+// masquerade to a loopback address.
 const lan = "192.0.2.1/24"
 
-// services is where the hub's Services are.
+// serviceCIDR is the hub's ClusterIP range.
 const services = "10.96.0.0/16"
 
-// insideEnv is set in the process that runs the tests, in a network namespace of its own.
+// insideEnv is set in the child process that runs inside the network namespace.
 const insideEnv = "FAIRLEAD_CAPI_INSIDE"
 
 func TestMain(m *testing.M) {
@@ -38,15 +38,16 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runInside runs this program in a network namespace that leads nowhere. It ends with this process.
+// runInside re-executes the test binary in an isolated network namespace. The child is killed if
+// this process exits.
 func runInside() error {
 	network := netns.New()
 	defer network.Close()
 	inside := network.Namespace("cluster-api")
-	inside.Bridge("lan0") // nothing is on it
+	inside.Bridge("lan0") // The bridge has no ports.
 	inside.Address("lan0", lan)
-	inside.Set("ipv4/ip_forward", "1") // nftables serves nothing without it
-	// What goes to a Service needs some way, or it can't begin to; kube-proxy turns it elsewhere then.
+	inside.Set("ipv4/ip_forward", "1") // Required by the nftables data plane.
+	// Connecting to a ClusterIP requires a route, even though kube-proxy rewrites the destination.
 	inside.Route(services, netip.MustParsePrefix(lan).Addr().Next().String())
 	inside.Local(netip.MustParsePrefix(fmt.Sprintf(machinesOfServices, 0)).Masked().Addr().String() + "/16")
 	if err := network.Err(); err != nil {
@@ -60,5 +61,5 @@ func runInside() error {
 	cmd.Env = append(os.Environ(), insideEnv+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	return inside.Do(cmd.Run) // on one thread to its end, which the signal goes by
+	return inside.Do(cmd.Run) // Pdeathsig is tied to the parent thread, which Do keeps locked.
 }

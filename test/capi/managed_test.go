@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// managedControlPlanes has Cluster API make Clusters whose control planes fks-provider's cloud runs: the proposal's three scenarios, and a
-// Cluster of the examples' ClusterClass, which has no infrastructure.
+// testManagedControlPlanes provisions Clusters with fks-provider: one for each scenario of the
+// managed Kubernetes proposal, and one from the example ClusterClass, which has no InfraCluster.
 func managedControlPlanes(h *hub) {
 	const namespace = "managed"
 	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests))
@@ -58,7 +58,7 @@ func managedControlPlanes(h *hub) {
 	for _, name := range names {
 		h.deleteCluster(&capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 	}
-	poll.Eventually(h.t, soon, "nothing to be left", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "all ClusterEndpoints to be deleted", func(ctx context.Context) error {
 		left := &clusterv1.ClusterEndpointList{}
 		if err := h.API.List(ctx, left, client.InNamespace(namespace)); err != nil {
 			return err
@@ -70,11 +70,11 @@ func managedControlPlanes(h *hub) {
 	})
 }
 
-// available is an error unless Cluster API has found a Cluster's control plane, at the endpoint that its one ClusterEndpoint says, and
-// reaches it.
+// checkAvailable returns an error unless c is initialized, its endpoint matches its only
+// ClusterEndpoint, and Cluster API can connect to it.
 func (h *hub) available(c *capiv1.Cluster) error {
 	if i := c.Status.Initialization; !ptr.Deref(i.InfrastructureProvisioned, false) || !ptr.Deref(i.ControlPlaneInitialized, false) {
-		return fmt.Errorf("its initialization is %+v: %v", i, whatIsWrong(c.Status.Conditions))
+		return fmt.Errorf("got status.initialization %+v: %v", i, whatIsWrong(c.Status.Conditions))
 	}
 	all := &clusterv1.ClusterEndpointList{}
 	if err := h.API.List(h.t.Context(), all, client.InNamespace(c.Namespace), client.MatchingLabels{capiv1.ClusterNameLabel: c.Name}); err != nil {
@@ -82,12 +82,13 @@ func (h *hub) available(c *capiv1.Cluster) error {
 	}
 	e := c.Spec.ControlPlaneEndpoint
 	if len(all.Items) != 1 || all.Items[0].Spec.Host != e.Host || all.Items[0].Spec.Port != e.Port {
-		return fmt.Errorf("it has %s, and its ClusterEndpoints are %+v", net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))), all.Items)
+		return fmt.Errorf("got endpoint %s and ClusterEndpoints %+v", net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))), all.Items)
 	}
 	return errors.Join(isTrue(c.Status.Conditions, capiv1.ClusterControlPlaneAvailableCondition), isTrue(c.Status.Conditions, capiv1.ClusterRemoteConnectionProbeCondition))
 }
 
-// managedCluster is a Cluster with an FKSControlPlane of its name, and with infrastructure of a kind, if any.
+// managedCluster returns a Cluster that references an FKSControlPlane and, unless infra is empty,
+// an InfraCluster of that kind.
 func managedCluster(namespace, name, infra string) *capiv1.Cluster {
 	c := &capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: capiv1.ClusterSpec{
 		ControlPlaneRef: capiv1.ContractVersionedObjectReference{APIGroup: controlplane.GroupVersion.Group, Kind: "FKSControlPlane", Name: name},
@@ -98,7 +99,7 @@ func managedCluster(namespace, name, infra string) *capiv1.Cluster {
 	return c
 }
 
-// fks is an object of fks-provider's.
+// fksObject returns an FKSControlPlane or FKSCluster.
 func fks(kind, namespace, name string, spec map[string]any) *unstructured.Unstructured {
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	group := map[string]schema.GroupVersion{"FKSControlPlane": controlplane.GroupVersion, "FKSCluster": infrastructure.GroupVersion}[kind]

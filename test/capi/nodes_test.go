@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// nodes are of the hub, behind load balancers: one that a proxy serves, and one of foo-provider's. Clients of each lose nothing while
-// one Node is disabled for a while, and another one deleted.
+// testNodeTargets puts the hub's Nodes behind a proxy and behind foo-provider. It checks that no
+// requests are lost when one Node is temporarily disabled and another is deleted.
 func nodes(h *hub) {
 	const namespace, role = "nodes", "example.com/role"
 	h.Install(h.t, rbac.InstallNodes)
@@ -89,7 +89,7 @@ func nodes(h *hub) {
 	}
 	disable(`"maintenance"`)
 	has("node-b", "node-c")
-	for _, b := range balancers { // what is there may end now
+	for _, b := range balancers { // The server may stop once both report the Node as disabled.
 		h.says(node, b.LoadBalancer, lifecycle.Disabled)
 	}
 	fronts["node-a"].crash()
@@ -104,7 +104,7 @@ func nodes(h *hub) {
 
 	h.Delete(h.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-b"}})
 	has("node-a", "node-c")
-	poll.Eventually(h.t, soon, "the Node that is gone to be no target", func(ctx context.Context) error { return h.noTarget(ctx, namespace, "node-b") })
+	poll.Eventually(h.t, soon, "the deleted Node to be removed from the targets", func(ctx context.Context) error { return h.noTarget(ctx, namespace, "node-b") })
 	fronts["node-b"].crash()
 	more()
 	for _, b := range balancers {
@@ -115,38 +115,38 @@ func nodes(h *hub) {
 		}
 		h.Delete(h.t, b.LoadBalancer)
 	}
-	kubetest.WaitSlow(h.t, h.API, node, soon, "to have nothing of load balancers any more", func(n *corev1.Node) error {
+	kubetest.WaitSlow(h.t, h.API, node, soon, "to have no load balancer status annotation", func(n *corev1.Node) error {
 		if a := n.Annotations[lifecycle.StatusAnnotation]; a != "" {
-			return fmt.Errorf("it says %s", a)
+			return fmt.Errorf("got annotation %s", a)
 		}
 		return nil
 	})
 }
 
-// sendsTo waits until a load balancer's active targets are those.
+// waitForActiveTargets waits until l has exactly the given active targets, which must be sorted.
 func (h *hub) sendsTo(l *clusterv1.LoadBalancer, active []string) {
 	h.t.Helper()
-	kubetest.WaitSlow(h.t, h.API, l, soon, "to send to "+strings.Join(active, ", "), func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(h.t, h.API, l, soon, "to have active targets "+strings.Join(active, ", "), func(l *clusterv1.LoadBalancer) error {
 		has := slices.Sorted(slices.Values(l.Status.ActiveTargets))
 		if !slices.Equal(has, active) {
-			return fmt.Errorf("its active targets are %v: %+v", has, l.Status.Targets)
+			return fmt.Errorf("got active targets %v: %+v", has, l.Status.Targets)
 		}
 		return nil
 	})
 }
 
-// says waits until a Node's annotation has its state for a load balancer.
+// waitForNodeState waits until the Node's status annotation reports state s for l.
 func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State) {
 	h.t.Helper()
 	kubetest.WaitSlow(h.t, h.API, n, soon, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
 		if a := n.Annotations[lifecycle.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
-			return fmt.Errorf("it says %q", a)
+			return fmt.Errorf("got annotation %q", a)
 		}
 		return nil
 	})
 }
 
-// noTarget is an error while a TargetGroup of a namespace has a target of that name.
+// checkNoTarget returns an error if any TargetGroup in the namespace has the named target.
 func (h *hub) noTarget(ctx context.Context, namespace, name string) error {
 	list := &v1alpha1.TargetGroupList{}
 	if err := h.API.List(ctx, list, client.InNamespace(namespace)); err != nil {
@@ -155,7 +155,7 @@ func (h *hub) noTarget(ctx context.Context, namespace, name string) error {
 	for _, g := range list.Items {
 		for _, t := range g.Spec.Targets {
 			if t.Name == name {
-				return fmt.Errorf("TargetGroup %s has it, %s", g.Name, t.State)
+				return fmt.Errorf("TargetGroup %s still has the target in state %s", g.Name, t.State)
 			}
 		}
 	}

@@ -24,7 +24,7 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// provider is one of Cluster API's programs, with the ports that are its own in this network namespace.
+// provider is a Cluster API controller binary and its ports.
 type provider struct {
 	name                         string
 	webhook, health, diagnostics int
@@ -32,7 +32,7 @@ type provider struct {
 }
 
 var providers = []provider{
-	{name: "core", webhook: 9443, health: 9453, diagnostics: 9463, args: []string{"--feature-gates=ClusterTopology=true"}}, // for ClusterClasses
+	{name: "core", webhook: 9443, health: 9453, diagnostics: 9463, args: []string{"--feature-gates=ClusterTopology=true"}}, // Enables ClusterClass.
 	{name: "bootstrap", webhook: 9444, health: 9454, diagnostics: 9464},
 	{name: "controlplane", webhook: 9445, health: 9455, diagnostics: 9465},
 	{name: "infrastructure", webhook: 9446, health: 9456, diagnostics: 9466},
@@ -52,19 +52,19 @@ func (h *hub) startProviders() {
 	for _, p := range providers {
 		running[p.name] = kubetest.StartProcess(h.t, testkit.Command{
 			Name: p.name, Path: filepath.Join(built, p.name),
-			Env: []string{"KUBECONFIG=" + h.Kubeconfig(), "POD_IP=127.0.0.1"}, // where the in-memory API servers say that they are
+			Env: []string{"KUBECONFIG=" + h.Kubeconfig(), "POD_IP=127.0.0.1"}, // The in-memory API servers advertise POD_IP.
 			Args: append([]string{
 				"--webhook-cert-dir=" + certs, fmt.Sprintf("--webhook-port=%d", p.webhook),
 				fmt.Sprintf("--health-addr=127.0.0.1:%d", p.health),
 				"--insecure-diagnostics", fmt.Sprintf("--diagnostics-address=127.0.0.1:%d", p.diagnostics),
-				"--skip-crd-migration-phases=StorageVersionMigration,CleanupManagedFields", // nothing here is of an older version
+				"--skip-crd-migration-phases=StorageVersionMigration,CleanupManagedFields", // A new cluster has nothing to migrate.
 			}, p.args...),
 		})
 	}
 	for _, p := range providers {
 		poll.Eventually(h.t, soon, p.name+" to be ready", func(ctx context.Context) error {
 			if !running[p.name].Running() {
-				h.t.Fatalf("%s has ended", p.name)
+				h.t.Fatalf("%s exited", p.name)
 			}
 			return answers(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", p.health))
 		})
@@ -72,7 +72,7 @@ func (h *hub) startProviders() {
 	}
 }
 
-// installKinds creates Cluster API's CRDs. Those of providers get the labels by which its core finds the version of their contract.
+// installCRDs creates the Cluster API CRDs and adds the contract version labels to provider CRDs.
 func (h *hub) installKinds(dir string) {
 	h.t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
@@ -94,7 +94,7 @@ func (h *hub) installKinds(dir string) {
 			h.Ensure(h.t, crd)
 		}
 	}
-	for _, kind := range kinds { // a program that finds one missing ends
+	for _, kind := range kinds { // The controllers exit if a CRD is missing.
 		poll.Eventually(h.t, soon, kind.String()+" to be served", func(context.Context) error {
 			_, err := h.API.RESTMapper().RESTMapping(kind, "v1beta2")
 			return err
@@ -102,7 +102,8 @@ func (h *hub) installKinds(dir string) {
 	}
 }
 
-// installWebhooks has the API server ask a program that runs beside it, where it would ask a Service's Pods.
+// installWebhooks installs a provider's webhook configurations, replacing Service references with
+// local URLs.
 func (h *hub) installWebhooks(file string, p provider, ca []byte) {
 	h.t.Helper()
 	local := func(c *admissionv1.WebhookClientConfig) {
@@ -127,7 +128,7 @@ func (h *hub) installWebhooks(file string, p provider, ca []byte) {
 			}
 			h.Ensure(h.t, c)
 		default:
-			h.t.Fatalf("%s has a %v", file, kind)
+			h.t.Fatalf("%s contains unexpected kind %v", file, kind)
 		}
 	}
 }
@@ -137,7 +138,7 @@ func (h *hub) convert(from map[string]any, to any) {
 	kubetest.Must(h.t, runtime.DefaultUnstructuredConverter.FromUnstructured(from, to))
 }
 
-// documents are those of a file of YAML.
+// readManifests parses a multi-document YAML file.
 func documents(h *hub, file string) []map[string]any {
 	h.t.Helper()
 	text, err := os.ReadFile(file)
@@ -165,7 +166,7 @@ func parse(text []byte) ([]map[string]any, error) {
 	}
 }
 
-// answers is an error unless a URL answers 200.
+// checkHTTP returns an error unless a GET of url returns 200.
 func answers(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// table is of what was lost, by story and world.
+// table collects request loss by scenario and variant.
 type table struct{ lines, endpoints chan string }
 
 func newTable() *table { return &table{make(chan string, 100), make(chan string, 100)} }
@@ -20,14 +20,14 @@ func (t *table) add(w world, s story, l lost) {
 		l.worth().Round(100*time.Millisecond), l.longest.Round(time.Millisecond))
 }
 
-// endpoint adds how soon a world's endpoint was there.
+// addPublishDelay records how long the variant's endpoint took to be published.
 func (t *table) endpoint(w world, c *cluster) {
 	if w.members != written {
 		t.endpoints <- fmt.Sprintf("%s\t%s\n", w, c.published.Round(time.Millisecond))
 	}
 }
 
-// String is the table, once nobody adds to it any more.
+// String formats the table. Call it only once, after all rows have been added.
 func (t *table) String() string {
 	b := &strings.Builder{}
 	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
@@ -40,9 +40,9 @@ func (t *table) String() string {
 		}
 		slices.Sort(all)
 		fmt.Fprint(w, strings.Join(all, ""))
-		_ = w.Flush() // a Builder takes all
+		_ = w.Flush() // Writing to a strings.Builder cannot fail.
 	}
-	section("lost, while it is\tdata plane/hooks\trequests\tfailed\tworth\tlongest without an answer", t.lines)
-	section("\ndata plane/hooks\tits endpoint was published, after its load balancer was served, within", t.endpoints)
+	section("scenario\tdata plane/hooks\trequests\tfailed\ttraffic lost\tlongest outage", t.lines)
+	section("\ndata plane/hooks\tdelay from Programmed to endpoint published", t.endpoints)
 	return b.String()
 }

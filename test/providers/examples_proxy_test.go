@@ -22,8 +22,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// ownTenant makes the hub's cluster its own tenant: with a node, an agent, a proxy at the addresses 192.0.2.0/24 as this hub's
-// subnet has them, and a pool of what an installer has reserved.
+// registerSelfAsTenant makes the hub its own tenant, with a Node, an agent, an AddressPool and a
+// proxy. The proxy maps 192.0.2.0/24 to the hub's loopback subnet.
 func (h *hub) ownTenant(t *testing.T) {
 	t.Helper()
 	const name = "own"
@@ -39,7 +39,7 @@ func (h *hub) ownTenant(t *testing.T) {
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: "edge-1"}})
 	kubetest.Wait(t, h.API, tenant, "ready", func(o *v1alpha1.Tenant) error {
 		if !meta.IsStatusConditionTrue(o.Status.Conditions, "Ready") {
-			return fmt.Errorf("it has %+v", o.Status.Conditions)
+			return fmt.Errorf("got %+v", o.Status.Conditions)
 		}
 		return nil
 	})
@@ -81,14 +81,14 @@ func testControlPlaneExample(t *testing.T, h *hub) {
 	h.remove(t, nil, l, cluster)
 }
 
-// isServed waits until a Service has the wanted address and the named Pod responds there.
+// waitForService waits until a Service has the given address and the named Pod responds there.
 func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want, pod string) {
 	t.Helper()
 	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: u.GetNamespace(), Name: u.GetName()}}
 	kubetest.Wait(t, h.API, s, "to be served at "+want, func(s *corev1.Service) error {
 		in := s.Status.LoadBalancer.Ingress
 		if len(in) != 1 || in[0].IP != want {
-			return fmt.Errorf("it has %+v, and the conditions %+v", in, s.Status.Conditions)
+			return fmt.Errorf("got ingress %+v, conditions %+v", in, s.Status.Conditions)
 		}
 		return nil
 	})
@@ -107,7 +107,7 @@ func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want, pod str
 			return err
 		}
 		if who.Pod != pod {
-			return fmt.Errorf("%+v answers", who)
+			return fmt.Errorf("response from the wrong Pod: %+v", who)
 		}
 		return nil
 	})

@@ -33,7 +33,7 @@ const (
 	exampleName = "my-cluster-api"
 )
 
-// testExamples applies the examples for the scenarios in docs/proposals.md and checks the results.
+// testExamples applies the example manifests and checks the results.
 func testExamples(t *testing.T, h *hub, cloud string) {
 	f := &front{hub: h, t: t, control: cloud}
 	f.set(balancer.Settings{ApplyDelay: "0s"})
@@ -53,7 +53,7 @@ func testExamples(t *testing.T, h *hub, cloud string) {
 	t.Run("control-plane", func(t *testing.T) { testControlPlaneExample(t, h) })
 }
 
-// define makes a kind, and waits until it is found by discovery.
+// installCRD creates a CRD and waits until it appears in discovery.
 func (h *hub) define(t *testing.T, definition *unstructured.Unstructured) {
 	t.Helper()
 	b, err := definition.MarshalJSON()
@@ -104,17 +104,18 @@ func exampleLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: exampleName}}
 }
 
-// of is the one of a kind.
+// findKind returns the first object of the given kind.
 func of(t *testing.T, kind string, all []*unstructured.Unstructured) *unstructured.Unstructured {
 	t.Helper()
 	at := slices.IndexFunc(all, func(u *unstructured.Unstructured) bool { return u.GetKind() == kind })
 	if at < 0 {
-		t.Fatalf("there is no %s", kind)
+		t.Fatalf("no object of kind %s", kind)
 	}
 	return all[at]
 }
 
-// remove deletes what is there, the LoadBalancers first, and waits until they are gone. Machines lose Cluster API's finalizer.
+// remove deletes the objects in order and then the Machines, waiting for each. It removes the
+// Machines' finalizers because Cluster API is not running.
 func (h *hub) remove(t *testing.T, machines []*unstructured.Unstructured, all ...client.Object) {
 	t.Helper()
 	for _, o := range all {
@@ -128,7 +129,7 @@ func (h *hub) remove(t *testing.T, machines []*unstructured.Unstructured, all ..
 	}
 }
 
-// endpointOf is what a Cluster, InfraCluster or provider's object has in a field of its spec.
+// endpointOf returns the host and port in spec.<field>.
 func endpointOf(u *unstructured.Unstructured, field string) (clusterv1.Endpoint, error) {
 	host, _, err := unstructured.NestedString(u.Object, "spec", field, "host")
 	port, _, err2 := unstructured.NestedInt64(u.Object, "spec", field, "port")
@@ -138,35 +139,36 @@ func endpointOf(u *unstructured.Unstructured, field string) (clusterv1.Endpoint,
 	return clusterv1.Endpoint{Host: host, Port: int32(port)}, nil
 }
 
-// hasEndpoint waits until an object has that one.
+// waitForEndpoint waits until spec.<field> equals want.
 func (h *hub) hasEndpoint(t *testing.T, u *unstructured.Unstructured, field string, want clusterv1.Endpoint) {
 	t.Helper()
 	kubetest.Wait(t, h.API, u, fmt.Sprintf("to have %s %s:%d", field, want.Host, want.Port), func(u *unstructured.Unstructured) error {
 		got, err := endpointOf(u, field)
 		if got != want {
-			err = errors.Join(err, fmt.Errorf("it has %+v", got))
+			err = errors.Join(err, fmt.Errorf("got %+v", got))
 		}
 		return err
 	})
 }
 
-// areActive waits until these Machines, and no other, are, on the LoadBalancer and by their annotations.
+// waitForActive waits until exactly these Machines are active, according to both the LoadBalancer's
+// status and their annotations.
 func (h *hub) areActive(t *testing.T, l *clusterv1.LoadBalancer, machines ...*unstructured.Unstructured) {
 	t.Helper()
 	var names []string
 	for _, m := range machines {
 		names = append(names, m.GetName())
-		kubetest.Wait(t, h.API, m, "labelled and active", func(m *unstructured.Unstructured) error {
+		kubetest.Wait(t, h.API, m, "to be labeled and active", func(m *unstructured.Unstructured) error {
 			if m.GetLabels()[lifecycle.NameAnnotation] != l.Name && l.Spec.InfrastructureRef != nil ||
 				m.GetAnnotations()[lifecycle.NameAnnotation] != l.Name || m.GetAnnotations()[lifecycle.StatusAnnotation] != "active" {
-				return fmt.Errorf("it has the labels %v and annotations %v", m.GetLabels(), m.GetAnnotations())
+				return fmt.Errorf("got labels %v, annotations %v", m.GetLabels(), m.GetAnnotations())
 			}
 			return nil
 		})
 	}
 	kubetest.Wait(t, h.API, l, fmt.Sprint(names, " to be active"), func(l *clusterv1.LoadBalancer) error {
 		if !slices.Equal(l.Status.ActiveTargets, names) || l.Status.TargetKind != "Machine.cluster.x-k8s.io" || l.Status.TargetSelector == "" {
-			return fmt.Errorf("its status is %+v", l.Status)
+			return fmt.Errorf("got status %+v", l.Status)
 		}
 		return nil
 	})
@@ -185,12 +187,12 @@ func testProviderExample(t *testing.T, h *hub, kind string) {
 	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected", "DNSResolvable=True/AsExpected", "EndpointPublished=True/Published")
 	h.areActive(t, l, machines...)
 	if l.Spec.Role != clusterv1.RoleControlPlane {
-		t.Errorf("its role is %q", l.Spec.Role)
+		t.Errorf("spec.role = %q, want the control plane role", l.Spec.Role)
 	}
-	kubetest.Wait(t, h.API, object, "to say what the LoadBalancer says of targets", func(u *unstructured.Unstructured) error {
+	kubetest.Wait(t, h.API, object, "to report the same active targets as the LoadBalancer", func(u *unstructured.Unstructured) error {
 		targets, _, err := unstructured.NestedStringSlice(u.Object, "status", "activeTargets")
 		if slices.Sort(targets); !slices.Equal(targets, []string{"a", "b"}) {
-			err = errors.Join(err, fmt.Errorf("its status is %v", u.Object["status"]))
+			err = errors.Join(err, fmt.Errorf("got status %v", u.Object["status"]))
 		}
 		return err
 	})
@@ -235,10 +237,10 @@ func testMachineServiceExample(t *testing.T, h *hub) {
 	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: exampleName}}
 	kubetest.Wait(t, h.API, s, "to match the LoadBalancer", func(s *corev1.Service) error {
 		if p := s.Spec.Ports; s.Spec.Type != corev1.ServiceTypeLoadBalancer || len(s.Spec.Selector) > 0 || len(p) != 1 || p[0].Port != 443 || p[0].TargetPort.IntValue() != 6443 || p[0].Protocol != corev1.ProtocolTCP {
-			return fmt.Errorf("it is %+v", s.Spec)
+			return fmt.Errorf("got spec %+v", s.Spec)
 		}
 		if o := metav1.GetControllerOf(s); o == nil || o.Kind != "LoadBalancer" || o.Name != s.Name {
-			return fmt.Errorf("its owners are %+v", s.OwnerReferences)
+			return fmt.Errorf("got owners %+v", s.OwnerReferences)
 		}
 		return nil
 	})
@@ -253,7 +255,7 @@ func testMachineServiceExample(t *testing.T, h *hub) {
 	endpoints := &discoveryv1.EndpointSliceList{}
 	kubetest.Must(t, h.API.List(t.Context(), endpoints, client.InNamespace(name), client.MatchingLabels{discoveryv1.LabelServiceName: s.Name}))
 	if len(endpoints.Items) != 1 || len(endpoints.Items[0].Endpoints) != 1 || endpoints.Items[0].Endpoints[0].Addresses[0] != "10.0.0.1" || *endpoints.Items[0].Ports[0].Port != 6443 {
-		t.Errorf("its endpoints are %+v", endpoints.Items)
+		t.Errorf("got EndpointSlices %+v, want only 10.0.0.1:6443", endpoints.Items)
 	}
 	h.remove(t, []*unstructured.Unstructured{machine}, l, cluster)
 }
@@ -272,7 +274,7 @@ func testClusterEndpointExample(t *testing.T, h *hub) {
 	})
 }
 
-// reaches: connections to the endpoint come to all of these hosts.
+// waitForReachable waits until connections to the endpoint have reached exactly the given hosts.
 func (h *hub) reaches(t *testing.T, at clusterv1.Endpoint, hosts ...byte) {
 	t.Helper()
 	want, seen := map[string]bool{}, map[string]bool{}
@@ -289,21 +291,21 @@ func (h *hub) reaches(t *testing.T, at clusterv1.Endpoint, hosts ...byte) {
 			return err
 		}
 		if !maps.Equal(seen, want) {
-			return fmt.Errorf("it leads to %v", seen)
+			return fmt.Errorf("reached %v", seen)
 		}
 		return nil
 	})
 }
 
-// moves: as the proposal's reconciliation has it, a Machine with the annotation disabled is disabled, and active again without; one
-// that is deleted is held by a hook until it is removed.
+// testMachineLifecycle checks that the disabled annotation disables a Machine until it is removed
+// again, and that a deleted Machine is removed from the targets and loses its hook.
 func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstructured.Unstructured) {
 	a, b := machines[0], machines[1]
 	says := func(m *unstructured.Unstructured, state string) {
 		t.Helper()
 		kubetest.Wait(t, h.API, m, state, func(m *unstructured.Unstructured) error {
 			if m.GetAnnotations()[lifecycle.StatusAnnotation] != state {
-				return fmt.Errorf("it has %v", m.GetAnnotations())
+				return fmt.Errorf("got %v", m.GetAnnotations())
 			}
 			return nil
 		})
@@ -322,13 +324,13 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 	annotate(func(all map[string]string) { delete(all, clusterv1.DisabledAnnotation) })
 	h.areActive(t, l, a, b)
 	if !lifecycle.Hooked(b.GetAnnotations(), l.Name) {
-		t.Errorf("it has no hook: %v", b.GetAnnotations())
+		t.Errorf("Machine has no deletion hook; annotations: %v", b.GetAnnotations())
 	}
 	h.Delete(t, b)
 	says(b, "removed")
-	kubetest.Wait(t, h.API, b, "let go", func(m *unstructured.Unstructured) error {
+	kubetest.Wait(t, h.API, b, "to have no deletion hook", func(m *unstructured.Unstructured) error {
 		if lifecycle.Hooked(m.GetAnnotations(), l.Name) {
-			return fmt.Errorf("it has %v", m.GetAnnotations())
+			return fmt.Errorf("got %v", m.GetAnnotations())
 		}
 		return nil
 	})

@@ -22,7 +22,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// world is a namespace with a Cluster and what it refers to. Its test plays Cluster API's part.
+// fksFixture is a namespace with a Cluster and its FKS objects. The test simulates the Cluster API
+// controllers.
 type world struct {
 	*hub
 	t       *testing.T
@@ -31,7 +32,8 @@ type world struct {
 	plane   *controlplane.FKSControlPlane
 }
 
-// newWorld makes a Cluster with a control plane, and infrastructure if infra isn't nil, and nobody's yet.
+// newFKSFixture creates a Cluster, an FKSControlPlane and, if infra is not nil, an FKSCluster. It
+// sets no owner references.
 func (h *hub) newWorld(t *testing.T, name string, infra *infrastructure.FKSClusterSpec, plane controlplane.FKSControlPlaneSpec) *world {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))
@@ -53,7 +55,7 @@ func (h *hub) newWorld(t *testing.T, name string, infra *infrastructure.FKSClust
 	return w
 }
 
-// owns makes the Cluster the owner of an object, as Cluster API does with what it refers to.
+// adopt makes the Cluster the owner of o, as Cluster API would.
 func (w *world) owns(o client.Object) {
 	w.t.Helper()
 	kubetest.Update(w.t, w.API, o, func(o client.Object) {
@@ -62,7 +64,7 @@ func (w *world) owns(o client.Object) {
 	})
 }
 
-// provisioned says on the Cluster that its infrastructure is, as Cluster API does.
+// markProvisioned sets infrastructureProvisioned on the Cluster, as Cluster API would.
 func (w *world) provisioned() {
 	w.t.Helper()
 	poll.Eventually(w.t, patience, "the Cluster's status", func(ctx context.Context) error {
@@ -82,22 +84,22 @@ func (w *world) waits(reason string) {
 		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionFalse, reason)
 	})
 	if w.plane.Spec.ID != "" || w.plane.Status.Ready || w.plane.Status.Initialization != nil {
-		w.t.Fatalf("it is %s, and was made: %+v", reason, w.plane)
+		w.t.Fatalf("control plane was created despite reason %s: %+v", reason, w.plane)
 	}
 }
 
-// available waits until provisioning is complete, as both contracts say it.
+// waitForAvailable waits until the control plane is ready under both the v1beta1 and v1beta2
+// contracts.
 func (w *world) available() {
 	w.t.Helper()
 	kubetest.Wait(w.t, w.API, w.plane, "to be available", func(o *controlplane.FKSControlPlane) error {
 		if s := o.Status; !s.Ready || s.Initialization == nil || !s.Initialization.ControlPlaneInitialized || !s.ExternalManagedControlPlane || s.Version != o.Spec.Version {
-			return fmt.Errorf("its status is %+v", s)
+			return fmt.Errorf("got status %+v", s)
 		}
 		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionTrue, controlplane.ReasonAvailable)
 	})
 }
 
-// endpoints are the ClusterEndpoints of the Cluster.
 func (w *world) endpoints() []clusterv1.ClusterEndpoint {
 	w.t.Helper()
 	all := &clusterv1.ClusterEndpointList{}
@@ -105,29 +107,31 @@ func (w *world) endpoints() []clusterv1.ClusterEndpoint {
 	return all.Items
 }
 
-// published: there is one ClusterEndpoint, with the Cluster's label and that owner, and it surfaces on the Cluster.
+// checkPublished checks that there is one ClusterEndpoint with the Cluster's label and the given
+// owner, and waits until it is copied to the Cluster.
 func (w *world) published(kind string, owner client.Object) {
 	w.t.Helper()
 	all := w.endpoints()
 	if len(all) != 1 {
-		w.t.Fatalf("there are %d ClusterEndpoints: %+v", len(all), all)
+		w.t.Fatalf("got %d ClusterEndpoints, want 1: %+v", len(all), all)
 	}
 	e := &all[0]
 	o := e.OwnerReferences
 	if e.Labels[clusterv1.ClusterNameLabel] != w.cluster.GetName() || len(o) != 1 || o[0].Kind != kind || o[0].UID != owner.GetUID() || e.Spec.Cluster != w.cluster.GetName() {
-		w.t.Errorf("the ClusterEndpoint is %+v", e)
+		w.t.Errorf("ClusterEndpoint has the wrong label, owner or cluster: %+v", e)
 	}
 	kubetest.Wait(w.t, w.API, w.cluster, "to have the endpoint", func(c *unstructured.Unstructured) error {
 		host, _, err := unstructured.NestedString(c.Object, "spec", "controlPlaneEndpoint", "host")
 		port, _, err2 := unstructured.NestedInt64(c.Object, "spec", "controlPlaneEndpoint", "port")
 		if host != e.Spec.Host || port != int64(e.Spec.Port) {
-			return errors.Join(err, err2, fmt.Errorf("it has %s:%d, and the ClusterEndpoint %s:%d", host, port, e.Spec.Host, e.Spec.Port))
+			return errors.Join(err, err2, fmt.Errorf("got endpoint %s:%d, want %s:%d", host, port, e.Spec.Host, e.Spec.Port))
 		}
 		return nil
 	})
 }
 
-// answers: what Cluster API finds in the Secret leads to the control plane.
+// waitForVersion waits until the control plane is reachable with the kubeconfig Secret and reports
+// version.
 func (w *world) answers(version string) (kubeconfig string) {
 	w.t.Helper()
 	poll.Eventually(w.t, patience, "the control plane to answer with "+version, func(ctx context.Context) error {
@@ -160,14 +164,15 @@ func (w *world) answers(version string) (kubeconfig string) {
 			return err
 		}
 		if v.GitVersion != version || string(ns.UID) != w.plane.Spec.ID || len(nodes.Items) != 0 {
-			return fmt.Errorf("it is %s of version %s, with %d Nodes", ns.UID, v.GitVersion, len(nodes.Items))
+			return fmt.Errorf("got cluster %s with version %s and %d Nodes", ns.UID, v.GitVersion, len(nodes.Items))
 		}
 		return nil
 	})
 	return kubeconfig
 }
 
-// entire: no FKSCluster, and the control plane waits for no endpoint. It outlasts the provider's process, a change of version and a pause.
+// testFullyManaged checks a control plane without an FKSCluster across a provider restart, an
+// upgrade and a pause.
 func entire(t *testing.T, h *hub, service *testkit.Process) {
 	w := h.newWorld(t, "scenario-1", nil, controlplane.FKSControlPlaneSpec{})
 	w.waits(controlplane.ReasonWaitingForCluster)
@@ -177,7 +182,7 @@ func entire(t *testing.T, h *hub, service *testkit.Process) {
 	before := w.answers("v1.36.1")
 	kubetest.Must(t, errors.Join(service.Kill(), service.Start()))
 	if after := w.answers("v1.36.1"); after != before {
-		t.Errorf("the kubeconfig was\n%s\nand is\n%s", before, after)
+		t.Errorf("kubeconfig changed after the restart from\n%s\nto\n%s", before, after)
 	}
 	kubetest.Update(t, h.API, w.plane, func(o *controlplane.FKSControlPlane) { o.Spec.Version = "v1.37.0" })
 	w.available()
@@ -196,7 +201,8 @@ func entire(t *testing.T, h *hub, service *testkit.Process) {
 	h.WaitDeleted(t, w.plane)
 }
 
-// subset: the control plane waits for the infrastructure and not for an endpoint, which is its own to make.
+// testPartiallyManaged checks that the control plane waits for the infrastructure and then creates
+// its own endpoint.
 func subset(t *testing.T, h *hub, _ *testkit.Process) {
 	w := h.newWorld(t, "scenario-2", &infrastructure.FKSClusterSpec{Bastion: &infrastructure.Piece{}}, controlplane.FKSControlPlaneSpec{})
 	w.owns(w.plane)
@@ -204,12 +210,12 @@ func subset(t *testing.T, h *hub, _ *testkit.Process) {
 	w.owns(w.infra)
 	w.isProvisioned()
 	if w.infra.Status.Bastion == "" || w.infra.Spec.Bastion.ID == "" {
-		t.Errorf("it has no bastion: %+v", w.infra)
+		t.Errorf("FKSCluster has no bastion: %+v", w.infra)
 	}
 	if all := w.endpoints(); len(all) != 0 {
-		t.Errorf("the FKSCluster made a ClusterEndpoint: %+v", all)
+		t.Errorf("got ClusterEndpoints %+v, want none from the FKSCluster", all)
 	}
-	w.waits(controlplane.ReasonWaitingForInfrastructure) // as Cluster API hasn't said it yet
+	w.waits(controlplane.ReasonWaitingForInfrastructure) // The Cluster's status is not updated yet.
 	w.provisioned()
 	w.available()
 	w.published("FKSControlPlane", w.plane)
@@ -221,13 +227,13 @@ func (w *world) isProvisioned() {
 	w.t.Helper()
 	kubetest.Wait(w.t, w.API, w.infra, "to be provisioned", func(o *infrastructure.FKSCluster) error {
 		if s := o.Status; !s.Ready || s.Initialization == nil || !s.Initialization.Provisioned {
-			return fmt.Errorf("its status is %+v", s)
+			return fmt.Errorf("got status %+v", s)
 		}
 		return kubetest.CheckCondition(o.Status.Conditions, infrastructure.ConditionReady, metav1.ConditionTrue, infrastructure.ReasonReady)
 	})
 }
 
-// end deletes in Cluster API's order.
+// deleteAll deletes the objects in the same order as Cluster API.
 func (w *world) end() {
 	w.t.Helper()
 	for _, o := range []client.Object{w.plane, w.infra, w.cluster} {
@@ -236,19 +242,20 @@ func (w *world) end() {
 	}
 }
 
-// noEndpoint: the control plane waits for the infrastructure, then for the endpoint that the InfraCluster makes, and listens there.
+// testInfraEndpoint checks that the control plane waits for the infrastructure and then for the
+// FKSCluster's endpoint, and listens on that endpoint.
 func noEndpoint(t *testing.T, h *hub, _ *testkit.Process) {
 	w := h.newWorld(t, "scenario-3", &infrastructure.FKSClusterSpec{Endpoint: &infrastructure.Piece{}}, controlplane.FKSControlPlaneSpec{EndpointFrom: controlplane.FromCluster})
 	w.owns(w.plane)
 	w.waits(controlplane.ReasonWaitingForInfrastructure)
-	w.provisioned() // by somebody's word, while there is no endpoint
+	w.provisioned() // Set early, before an endpoint exists.
 	w.waits(controlplane.ReasonWaitingForEndpoint)
 	w.owns(w.infra)
 	w.isProvisioned()
 	w.available()
 	w.published("FKSCluster", w.infra)
 	if e := w.endpoints()[0].Spec; *w.plane.Status.Endpoint != (clusterv1.Endpoint{Host: e.Host, Port: e.Port}) {
-		t.Errorf("the control plane is at %v, and the endpoint %s:%d", w.plane.Status.Endpoint, e.Host, e.Port)
+		t.Errorf("control plane endpoint = %v, want %s:%d", w.plane.Status.Endpoint, e.Host, e.Port)
 	}
 	w.answers("v1.36.1")
 	w.end()

@@ -28,7 +28,7 @@ import (
 
 const targetPort = 9000
 
-// front is a FooLoadBalancer in a namespace of its own, and the machines behind it.
+// fooFixture is a FooLoadBalancer in its own namespace, with echo servers as targets.
 type front struct {
 	*hub
 	t        *testing.T
@@ -39,11 +39,13 @@ type front struct {
 	machines map[string]net.Listener
 }
 
-// newFront makes one at the hub's n-th address. How late members apply is set at the control address.
+// newFooFixture creates a load balancer on the hub's nth address and waits until its targets are
+// active. control is the URL of the cloud's settings API, and delay is how long target changes
+// take.
 func (h *hub) newFront(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *front {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))
-	in := metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}
+	in := metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"scenario": name}}
 	f := &front{
 		hub: h, t: t, control: control, endpoint: clusterv1.Endpoint{Host: h.Address(n).String(), Port: 7443},
 		foo: &api.FooLoadBalancer{ObjectMeta: in}, group: &v1alpha1.TargetGroup{ObjectMeta: in}, machines: map[string]net.Listener{},
@@ -70,7 +72,7 @@ func (f *front) set(s balancer.Settings) {
 	f.t.Helper()
 	b, err := json.Marshal(s)
 	kubetest.Must(f.t, err)
-	// A new cloud takes a moment to listen; and at the end of a test its own context has ended.
+	// Retry until the cloud is listening. Avoid t.Context, which is already canceled during cleanup.
 	var last error
 	for until := time.Now().Add(patience); time.Now().Before(until); <-time.After(20 * time.Millisecond) {
 		req, err := http.NewRequest(http.MethodPut, f.control, bytes.NewReader(b))
@@ -81,13 +83,14 @@ func (f *front) set(s balancer.Settings) {
 			if resp.StatusCode == http.StatusNoContent {
 				return
 			}
-			last = fmt.Errorf("it answers %s", resp.Status)
+			last = fmt.Errorf("got status %s", resp.Status)
 		}
 	}
 	f.t.Fatalf("setting the cloud to %s: %v", b, last)
 }
 
-// add has a machine serve, and be a target.
+// add starts an echo server on the hub's nth address and adds it to the local copy of the
+// TargetGroup.
 func (f *front) add(n byte) {
 	f.t.Helper()
 	a := f.Address(n).String()
@@ -95,7 +98,7 @@ func (f *front) add(n byte) {
 	f.group.Spec.Targets = append(f.group.Spec.Targets, v1alpha1.Target{Name: a, UID: a, Addresses: []string{a}})
 }
 
-// write writes the targets as f changes them, with what add did.
+// updateGroup applies mutate to the local targets and writes them to the TargetGroup.
 func (f *front) write(how func(*v1alpha1.TargetGroup)) {
 	f.t.Helper()
 	targets := f.group.Spec.Targets
@@ -105,7 +108,7 @@ func (f *front) write(how func(*v1alpha1.TargetGroup)) {
 	})
 }
 
-// drains asks a machine out.
+// drain sets the target on the hub's nth address to Draining.
 func (f *front) drains(n byte) {
 	f.t.Helper()
 	f.write(func(g *v1alpha1.TargetGroup) {
@@ -117,7 +120,8 @@ func (f *front) drains(n byte) {
 	})
 }
 
-// is waits until a machine is in a state.
+// waitForState waits until the provider reports the given state for the target on the hub's nth
+// address.
 func (f *front) is(n byte, want string) {
 	f.t.Helper()
 	machine := f.Address(n).String()
@@ -127,28 +131,28 @@ func (f *front) is(n byte, want string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("there are %v, and the conditions %v", o.Status.Targets, o.Status.Conditions)
+		return fmt.Errorf("got targets %v, conditions %v", o.Status.Targets, o.Status.Conditions)
 	})
 }
 
-// drain has a machine leave that has an open connection. It goes on through the controller's death and the cloud's faults, and the
-// machine is removed once the connection has ended.
+// testDrain drains a target with an open connection. The connection must survive a controller
+// restart and cloud faults, and the target must be removed only after it closes.
 func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	f := h.newFront(t, control, "drain", 197, 100*time.Millisecond, 250, 251)
 	id := f.foo.Spec.ID
-	open := map[string]net.Conn{} // one through each machine
+	open := map[string]net.Conn{} // one connection per target
 	poll.Eventually(t, patience, "a connection through each machine", func(context.Context) error {
 		c, who, err := hold(f.endpoint)
 		if err != nil {
 			return err
 		}
 		if open[who] != nil {
-			return errors.Join(errors.New("both go to "+who), c.Close())
+			return errors.Join(errors.New("already connected to "+who), c.Close())
 		}
 		open[who] = c
-		t.Cleanup(func() { c.Close() }) // again, maybe
+		t.Cleanup(func() { c.Close() }) // May already be closed.
 		if len(open) < 2 {
-			return errors.New("one is there")
+			return errors.New("connected to only one target")
 		}
 		return nil
 	})
@@ -167,14 +171,14 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 			})
 		}
 		if err := echo(open[leaving]); err != nil {
-			t.Fatalf("with %v, the open connection: %v", faults, err)
+			t.Fatalf("open connection failed with faults %v: %v", faults, err)
 		}
 	}
 	f.set(balancer.Settings{ApplyDelay: "100ms"})
-	kubetest.Wait(t, h.API, f.foo, "to be well, and draining", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, f.foo, "to recover and keep draining", func(o *api.FooLoadBalancer) error {
 		for _, x := range o.Status.Targets {
 			if x.Name == leaving && x.State != "removing" {
-				return fmt.Errorf("it is %s, with a connection open", x.State)
+				return fmt.Errorf("target with an open connection is %s, want removing", x.State)
 			}
 		}
 		return kubetest.CheckCondition(o.Status.Conditions, "Degraded", metav1.ConditionFalse, "AsExpected")
@@ -190,17 +194,16 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 		t.Errorf("%d connections were served, and %d lost: %v", good, len(bad), errors.Join(bad...))
 	}
 	if f.foo.Spec.ID != id {
-		t.Errorf("the load balancer is %s, and was %s: it was torn down", f.foo.Spec.ID, id)
+		t.Errorf("load balancer was recreated: ID = %s, want %s", f.foo.Spec.ID, id)
 	}
 }
 
-// kill ends the controller without a word, and starts it anew.
 func kill(t *testing.T, controller *testkit.Process) {
 	t.Helper()
 	kubetest.Must(t, errors.Join(controller.Kill(), controller.Start()))
 }
 
-// serve tells each connection its address, and echoes.
+// serve starts a server that sends its address on each connection and then echoes.
 func serve(t *testing.T, a netip.Addr) net.Listener {
 	t.Helper()
 	return serveAt(t, netip.AddrPortFrom(a, targetPort))
@@ -210,17 +213,17 @@ func serveAt(t *testing.T, at netip.AddrPort) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", at.String())
 	kubetest.Must(t, err)
-	t.Cleanup(func() { l.Close() }) // again, maybe
+	t.Cleanup(func() { l.Close() }) // May already be closed.
 	go func() {
 		for {
 			c, err := l.Accept()
 			if err != nil {
-				return // it was stopped
+				return // The listener was closed.
 			}
 			go func() {
 				defer c.Close()
 				if _, err := fmt.Fprintf(c, "%-16s", at.Addr()); err == nil {
-					_, _ = io.Copy(c, c) // until the client goes
+					_, _ = io.Copy(c, c)
 				}
 			}()
 		}
@@ -228,7 +231,7 @@ func serveAt(t *testing.T, at netip.AddrPort) net.Listener {
 	return l
 }
 
-// hold opens a connection, and returns who answers.
+// dial opens a connection and returns it with the address of the target that accepted it.
 func hold(e clusterv1.Endpoint) (net.Conn, string, error) {
 	c, err := net.Dial("tcp", net.JoinHostPort(e.Host, fmt.Sprint(e.Port)))
 	if err != nil {
@@ -252,7 +255,8 @@ func echo(c net.Conn) error {
 	return err
 }
 
-// connect has a client connect all the time, until stop, which says how often that went well, and what went wrong.
+// startTraffic opens connections continuously until stop is called. stop returns the number of
+// successes and the errors.
 func connect(t *testing.T, e clusterv1.Endpoint) (stop func() (int, []error)) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup

@@ -24,10 +24,11 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 )
 
-// patience is how long anything may take on a machine that is busy.
+// waitTimeout is long enough for any step on a busy host.
 const patience = 2 * time.Minute
 
-// hub is an API server with Fairlead's kinds, Cluster API's and the examples', and with a manager.
+// hub is an API server with a manager and the CRDs of Fairlead, Cluster API and the example
+// providers.
 type hub struct {
 	*kubetest.Cluster
 	// foo and fks are kubeconfigs of the examples' ServiceAccounts.
@@ -37,22 +38,22 @@ type hub struct {
 
 func TestProviders(t *testing.T) {
 	h := newHub(t)
-	t.Run("rights", func(t *testing.T) { rights(t, h) })
+	t.Run("RBAC", func(t *testing.T) { rights(t, h) })
 	cloud, controller := h.fooProgram(t)
-	t.Run("a drain goes on where it was, though the controller is killed and the cloud fails", func(t *testing.T) { drain(t, h, cloud, controller) })
-	t.Run("what keeps a LoadBalancer from a provider kind is said", func(t *testing.T) { unserved(t, h) })
-	t.Run("a class makes an object, and its LoadBalancer follows, whoever is killed", func(t *testing.T) { byClass(t, h, cloud, controller) })
-	t.Run("an object that a person made is the LoadBalancer's while that refers to it", func(t *testing.T) { byReference(t, h) })
-	t.Run("a Machine behind an object keeps its hook until its provider calls it removed", func(t *testing.T) { machinesBehind(t, h, cloud, controller) })
+	t.Run("drain survives a controller restart and cloud faults", func(t *testing.T) { drain(t, h, cloud, controller) })
+	t.Run("conditions report provider misconfiguration", func(t *testing.T) { unserved(t, h) })
+	t.Run("provider object from a template survives restarts", func(t *testing.T) { byClass(t, h, cloud, controller) })
+	t.Run("existing provider object is owned while referenced", func(t *testing.T) { byReference(t, h) })
+	t.Run("Machine keeps its hook until the provider removes it", func(t *testing.T) { machinesBehind(t, h, cloud, controller) })
 	t.Run("examples", func(t *testing.T) { testExamples(t, h, cloud) })
 	service := h.fksProgram(t)
 	for _, s := range []struct {
 		name string
 		tell func(*testing.T, *hub, *testkit.Process)
 	}{
-		{"Scenario 1: FKS takes care of the entire Kubernetes Cluster infrastructure", entire},
-		{"Scenario 2: FKS takes care of only a subset of the Kubernetes Cluster infrastructure", subset},
-		{"Scenario 3: FKS is not taking care of the control plane endpoint", noEndpoint},
+		{"FKS manages all infrastructure", entire},
+		{"FKS manages part of the infrastructure", subset},
+		{"FKS does not manage the endpoint", noEndpoint},
 	} {
 		t.Run(s.name, func(t *testing.T) { s.tell(t, h, service) })
 	}
@@ -83,7 +84,8 @@ func (h *hub) startManager(t *testing.T) {
 	}})
 }
 
-// fooProgram starts foo-provider as two processes: the cloud, whose control address it returns, and the controller.
+// startFooProvider starts the Foo cloud and its controller as separate processes. It returns the
+// URL of the cloud's settings API and the controller.
 func (h *hub) fooProgram(t *testing.T) (control string, controller *testkit.Process) {
 	t.Helper()
 	file := kubetest.Build(t, "examples/foo-provider")
@@ -96,7 +98,6 @@ func (h *hub) fooProgram(t *testing.T) (control string, controller *testkit.Proc
 	}})
 }
 
-// fksProgram starts fks-provider.
 func (h *hub) fksProgram(t *testing.T) *testkit.Process {
 	t.Helper()
 	return kubetest.StartProcess(t, testkit.Command{Name: "fks-provider", Path: kubetest.Build(t, "examples/fks-provider"), Args: []string{

@@ -23,7 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// newMachine makes a Machine of a Cluster at one of the hub's addresses, held by Cluster API's finalizer.
+// newMachine creates a control plane Machine with the hub's nth address and the Cluster API
+// finalizer.
 func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) *unstructured.Unstructured {
 	t.Helper()
 	m := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
@@ -47,8 +48,9 @@ func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) 
 	return m
 }
 
-// machinesBehind: a Cluster gets the endpoint that the provider chose. A Machine behind a FooLoadBalancer keeps its hook until the provider calls it removed, whoever is killed meanwhile, and a client that
-// connects all the time notices nothing.
+// testMachineHooks checks that a Cluster gets the provider's endpoint, and that a deleted Machine
+// keeps its hook until the provider reports it as removed. No connection may fail, even if the
+// manager and the provider restart.
 func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	const name = "behind"
 	h.Create(t, kubetest.Namespace(name))
@@ -65,7 +67,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 	kubetest.Wait(t, h.API, cluster, "to have the provider's endpoint, with no Machine yet", func(c *unstructured.Unstructured) error {
 		at, _, err := unstructured.NestedMap(c.Object, "spec", "controlPlaneEndpoint")
 		if err == nil && (at["host"] == nil || at["port"] != int64(7443)) {
-			err = fmt.Errorf("it has %v", at)
+			err = fmt.Errorf("got %v", at)
 		}
 		return err
 	})
@@ -74,7 +76,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 		t.Helper()
 		kubetest.Wait(t, h.API, l, fmt.Sprint(names, " to be active"), func(l *clusterv1.LoadBalancer) error {
 			if !slices.Equal(l.Status.ActiveTargets, names) {
-				return fmt.Errorf("there are %+v, conditions %+v", l.Status.Targets, l.Status.Conditions)
+				return fmt.Errorf("got targets %+v, conditions %+v", l.Status.Targets, l.Status.Conditions)
 			}
 			return nil
 		})
@@ -89,7 +91,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 					return nil
 				}
 			}
-			return fmt.Errorf("there are %+v", o.Status.Targets)
+			return fmt.Errorf("got targets %+v", o.Status.Targets)
 		})
 	}
 	says("a", "active")
@@ -104,17 +106,17 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 		return lifecycle.Hooked(m.GetAnnotations(), name), err
 	}
 	if has, err := hooked(leaves); err != nil || !has {
-		t.Errorf("it is on its way out, and its hook is there: %t, %v", has, err)
+		t.Errorf("draining Machine has hook = %t, %v; want true", has, err)
 	}
 	kill(t, h.manager)
-	poll.Eventually(t, patience, "the hook of a to be lifted", func(context.Context) error {
+	poll.Eventually(t, patience, "the hook of Machine a to be removed", func(context.Context) error {
 		if has, err := hooked(leaves); err != nil || has {
-			return errors.Join(err, fmt.Errorf("it has %v", leaves.GetAnnotations()))
+			return errors.Join(err, fmt.Errorf("got %v", leaves.GetAnnotations()))
 		}
 		return nil
 	})
 	if took := time.Since(began); took < foo.Settle {
-		t.Errorf("its hook was lifted after %s: it settles for %s", took, foo.Settle)
+		t.Errorf("hook removed after %s, want at least %s", took, foo.Settle)
 	}
 	kubetest.Must(t, listeners["a"].Close())
 	active("b")
@@ -127,7 +129,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 	h.WaitDeleted(t, l)
 	h.WaitDeleted(t, f.foo)
 	if has, err := hooked(stays); err != nil || has {
-		t.Errorf("the LoadBalancer is gone, and the hook of b is there: %t, %v", has, err)
+		t.Errorf("after deleting the LoadBalancer, Machine b has hook = %t, %v; want false", has, err)
 	}
 	kubetest.Update(t, h.API, stays, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
 }

@@ -20,7 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// fooClass is a class that makes FooLoadBalancers from a template of its name.
+// fooClass returns a class that creates FooLoadBalancers from the template of the same name.
 func fooClass(name string) *v1alpha1.LoadBalancerClass {
 	return &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.LoadBalancerClassSpec{
 		InfrastructureTemplate: &clusterv1.ObjectReference{APIGroup: api.GroupVersion.Group, Kind: "FooLoadBalancerTemplate", Name: name},
@@ -34,10 +34,10 @@ func fooTemplate(name string) *api.FooLoadBalancerTemplate {
 	return o
 }
 
-// balancer of a namespace, which sends to the TargetGroup of its name, and says the rest by spec.
+// newLoadBalancer returns a LoadBalancer that selects the test's TargetGroups, customized by spec.
 func lbOf(namespace, name string, spec func(*clusterv1.LoadBalancerSpec)) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: clusterv1.LoadBalancerSpec{
-		Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"story": namespace}},
+		Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"scenario": namespace}},
 		Ports:    []clusterv1.Port{{Port: 7443, TargetPort: targetPort, Protocol: clusterv1.ProtocolTCP}},
 	}}
 	spec(&l.Spec)
@@ -54,7 +54,7 @@ func fooLB(namespace, name string) *api.FooLoadBalancer {
 	return &api.FooLoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
 }
 
-// prod is a Cluster of that name.
+// newCluster returns a Cluster named prod.
 func prod(namespace string) *unstructured.Unstructured {
 	c := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
 		"controlPlaneRef": map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "X", "name": "x"},
@@ -66,7 +66,7 @@ func prod(namespace string) *unstructured.Unstructured {
 	return c
 }
 
-// says waits for conditions of a LoadBalancer, each as Type=Status/Reason.
+// waitForConditions waits until l has all the conditions, each written as Type=Status/Reason.
 func says(t *testing.T, h *hub, l *clusterv1.LoadBalancer, wants ...string) {
 	t.Helper()
 	kubetest.Wait(t, h.API, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
@@ -87,7 +87,8 @@ func message(l *clusterv1.LoadBalancer, kind string) string {
 	return ""
 }
 
-// unserved: each thing that can be missing or wrong has its reason, and what comes late is seen.
+// testMisconfiguration checks the reason reported for each invalid provider reference, and that a
+// LoadBalancer recovers when the missing object is created.
 func unserved(t *testing.T, h *hub) {
 	const name = "unserved"
 	h.Create(t, kubetest.Namespace(name))
@@ -102,7 +103,7 @@ func unserved(t *testing.T, h *hub) {
 		reason string
 	}{
 		"kind":     {refersTo("BarLoadBalancer", "x"), "ProviderNotInstalled"},
-		"rights":   {refersTo("FKSCluster", "x"), "ProviderForbidden"},
+		"rbac":     {refersTo("FKSCluster", "x"), "ProviderForbidden"},
 		"object":   {refersTo("FooLoadBalancer", "missing"), "ProviderObjectNotFound"},
 		"owner":    {refersTo("FooLoadBalancer", "owned"), "ProviderObjectOwned"},
 		"template": {func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name }, "TemplateNotFound"},
@@ -120,7 +121,7 @@ func unserved(t *testing.T, h *hub) {
 	for _, l := range []string{"object", "template"} {
 		says(t, h, lbOf(name, l, func(*clusterv1.LoadBalancerSpec) {}), "Ready=True/Ready", "LBExists=True/AsExpected", "Degraded=True/NoTargets")
 	}
-	// What a Cluster says goes before what a provider's object says, and isn't overtaken by it.
+	// The Cluster's endpoint takes precedence over the provider object's endpoint.
 	cluster := prod(name)
 	cluster.Object["spec"].(map[string]any)["controlPlaneEndpoint"] = map[string]any{"host": "api.example.com", "port": int64(6443)}
 	mine := fooLB(name, "mine")
@@ -130,18 +131,19 @@ func unserved(t *testing.T, h *hub) {
 	h.Create(t, cluster, mine, l)
 	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
 	if l.Spec.Endpoint != nil {
-		t.Errorf("its Cluster has another endpoint, and it got %+v of its object", l.Spec.Endpoint)
+		t.Errorf("spec.endpoint = %+v, want nil because the Cluster has a different endpoint", l.Spec.Endpoint)
 	}
 	o := fooLB(name, "taken")
-	kubetest.Wait(t, h.API, o, "left alone", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, o, "to have no owner", func(o *api.FooLoadBalancer) error {
 		if len(o.OwnerReferences) > 0 {
-			return fmt.Errorf("it has the owners %v", o.OwnerReferences)
+			return fmt.Errorf("got owners %v", o.OwnerReferences)
 		}
 		return nil
 	})
 }
 
-// byClass tells the life of a LoadBalancer whose class makes a FooLoadBalancer.
+// testTemplateLifecycle creates and deletes a LoadBalancer whose class creates a FooLoadBalancer,
+// restarting the controllers along the way.
 func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	const name = "classy"
 	h.Create(t, kubetest.Namespace(name))
@@ -149,39 +151,39 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 	machine := h.Address(247)
 	stop := serve(t, machine)
 	defer stop.Close()
-	group := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}}
+	group := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"scenario": name}}}
 	group.Spec.Targets = []v1alpha1.Target{{Name: "m", UID: "m", Addresses: []string{machine.String()}}}
 	kubetest.Must(t, controller.Kill())
 	l := lbOf(name, name, func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name })
 	h.Create(t, fooTemplate(name), fooClass(name), group, l)
 	o := fooLB(name, name)
-	kubetest.Wait(t, h.API, o, "made from the template", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, o, "to be created from the template", func(o *api.FooLoadBalancer) error {
 		if o.Spec.MaxConnections != 100 || o.Labels["tier"] != "small" || !metav1.IsControlledBy(o, l) {
-			return fmt.Errorf("it has %+v, %v, %v", o.Spec, o.Labels, o.OwnerReferences)
+			return fmt.Errorf("got spec %+v, labels %v, owners %v", o.Spec, o.Labels, o.OwnerReferences)
 		}
 		return nil
 	})
 	says(t, h, l, "Accepted=True/Accepted", "AddressGranted=False/WaitingForProvider", "Ready=False/WaitingForProvider")
-	if m := message(l, "Ready"); !strings.Contains(m, "no word of its provider since 20") {
-		t.Errorf("nobody answers, and it says %q", m)
+	if m := message(l, "Ready"); !strings.Contains(m, "no Ready condition since its creation at 20") {
+		t.Errorf("Ready message = %q, want it to report the unresponsive provider", m)
 	}
 	kill(t, h.manager)
 	kubetest.Must(t, controller.Start())
 	says(t, h, l, "Ready=True/Ready", "Programmed=True/Programmed", "AddressGranted=True/AddressGranted", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected",
 		"DNSResolvable=True/AsExpected", "Degraded=False/AsExpected")
-	kubetest.Wait(t, h.API, o, "have an endpoint", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, o, "to have an endpoint", func(o *api.FooLoadBalancer) error {
 		if o.Spec.Endpoint == nil || o.Spec.Endpoint.Host == "" {
-			return errors.New("it has none")
+			return errors.New("no endpoint")
 		}
 		return nil
 	})
 	if e := l.Spec.Endpoint; e == nil || *e != *o.Spec.Endpoint || len(l.Status.Addresses) != 1 || l.Status.Addresses[0].Value != e.Host {
-		t.Errorf("the provider's endpoint is %+v; the LoadBalancer says %+v and %+v", o.Spec.Endpoint, l.Spec.Endpoint, l.Status.Addresses)
+		t.Errorf("provider endpoint %+v does not match LoadBalancer endpoint %+v and addresses %+v", o.Spec.Endpoint, l.Spec.Endpoint, l.Status.Addresses)
 	}
 	f.endpoint, f.foo = *o.Spec.Endpoint, o
 	for _, one := range []func(){func() {}, func() { kill(t, h.manager) }, func() { kill(t, controller) }} {
 		one()
-		kubetest.Wait(t, h.API, o, "have its member", func(o *api.FooLoadBalancer) error {
+		kubetest.Wait(t, h.API, o, "to forward to its target", func(o *api.FooLoadBalancer) error {
 			c, _, err := hold(f.endpoint)
 			if err == nil {
 				err = errors.Join(echo(c), c.Close())
@@ -193,7 +195,7 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 	h.Delete(t, l)
 	kubetest.Wait(t, h.API, o, "being deleted", func(o *api.FooLoadBalancer) error {
 		if o.DeletionTimestamp == nil {
-			return errors.New("it isn't")
+			return errors.New("no deletionTimestamp")
 		}
 		return nil
 	})
@@ -203,7 +205,7 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 	f.set(balancer.Settings{ApplyDelay: "0s"})
 	h.WaitDeleted(t, l)
 	h.WaitDeleted(t, o)
-	// A change costs a handful of writes: what waits doesn't go round and round.
+	// The manager must not write in a loop while it waits for the provider.
 	all, _, err := h.Writes(0)
 	kubetest.Must(t, err)
 	writes := 0
@@ -213,11 +215,12 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		}
 	}
 	if writes > 40 {
-		t.Errorf("the manager wrote %d times", writes)
+		t.Errorf("manager made %d writes, want at most 40", writes)
 	}
 }
 
-// byReference tells the life of a LoadBalancer that refers to a FooLoadBalancer.
+// testReferenceLifecycle creates, updates, pauses and deletes a LoadBalancer that references an
+// existing FooLoadBalancer.
 func byReference(t *testing.T, h *hub) {
 	const name = "referred"
 	h.Create(t, kubetest.Namespace(name))
@@ -227,11 +230,11 @@ func byReference(t *testing.T, h *hub) {
 		s.Endpoint = at
 	})
 	first, second := fooLB(name, "mine"), fooLB(name, "next")
-	h.Create(t, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"story": name}}}, first, second, l)
+	h.Create(t, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"scenario": name}}}, first, second, l)
 	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
-	kubetest.Wait(t, h.API, first, "told, and owned", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, first, "to have the endpoint and an owner", func(o *api.FooLoadBalancer) error {
 		if _, moves := o.Labels["clusterctl.cluster.x-k8s.io/move"]; !moves || o.Spec.Endpoint == nil || *o.Spec.Endpoint != *at || !metav1.IsControlledBy(o, l) {
-			return fmt.Errorf("it has %+v, %v, %v", o.Spec, o.Labels, o.OwnerReferences)
+			return fmt.Errorf("got spec %+v, labels %v, owners %v", o.Spec, o.Labels, o.OwnerReferences)
 		}
 		return nil
 	})
@@ -241,21 +244,21 @@ func byReference(t *testing.T, h *hub) {
 	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Endpoint, l.Spec.InfrastructureRef.Name = nil, "next"
 	})
-	kubetest.Wait(t, h.API, second, "owned in the first's place", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, second, "to be owned and provisioned", func(o *api.FooLoadBalancer) error {
 		if !metav1.IsControlledBy(o, l) || o.Spec.ID == "" {
-			return fmt.Errorf("it has %+v, %v", o.Spec, o.OwnerReferences)
+			return fmt.Errorf("got spec %+v, owners %v", o.Spec, o.OwnerReferences)
 		}
 		return nil
 	})
-	kubetest.Wait(t, h.API, first, "a person's again, and there outside", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, first, "to lose its owner and keep its cloud resource", func(o *api.FooLoadBalancer) error {
 		if len(o.OwnerReferences) > 0 || o.DeletionTimestamp != nil || o.Spec.ID == "" {
-			return fmt.Errorf("it has %+v, %v", o.Spec, o.OwnerReferences)
+			return fmt.Errorf("got spec %+v, owners %v", o.Spec, o.OwnerReferences)
 		}
 		return nil
 	})
-	kubetest.Wait(t, h.API, l, "served by the second", func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(t, h.API, l, "to use the second object's endpoint", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.Endpoint == nil || *l.Spec.Endpoint != *second.Spec.Endpoint {
-			return fmt.Errorf("its endpoint is %+v", l.Spec.Endpoint)
+			return fmt.Errorf("got endpoint %+v", l.Spec.Endpoint)
 		}
 		return kubetest.CheckCondition(l.Status.Conditions, "Ready", metav1.ConditionTrue, "Ready")
 	})
@@ -265,11 +268,11 @@ func byReference(t *testing.T, h *hub) {
 	h.Delete(t, l)
 	says(t, h, l, "Ready=False/Deleting")
 	if m := message(l, "Ready"); !strings.Contains(m, "paused") {
-		t.Errorf("it is paused, and says %q", m)
+		t.Errorf("Ready message = %q, want it to mention the pause", m)
 	}
-	kubetest.Wait(t, h.API, second, "left alone by the pause", func(o *api.FooLoadBalancer) error {
+	kubetest.Wait(t, h.API, second, "to be kept while paused", func(o *api.FooLoadBalancer) error {
 		if o.DeletionTimestamp != nil {
-			return errors.New("it is being deleted")
+			return errors.New("deletionTimestamp is set")
 		}
 		return nil
 	})

@@ -1,6 +1,6 @@
-# A Cluster with a control plane of kubeadm, on Machines that exist in the infrastructure provider's memory alone. DevCluster has its own
-# idea of an endpoint, and waits with it until the Cluster has one: whoever sees to that takes the annotation away. Its controller panics
-# where it has no other.
+# A Cluster with a kubeadm control plane on in-memory Machines. The DevCluster would set its own
+# endpoint, so it stays paused until the Cluster has one. It needs a second annotation, because its
+# controller panics if there are none.
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta2
 kind: DevCluster
 metadata:
@@ -39,7 +39,7 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
 metadata:
   name: prod
-  annotations: {loadbalancer.cluster.x-k8s.io/name: prod} # of the Machines of its control plane, where it is one of Machines
+  annotations: {loadbalancer.cluster.x-k8s.io/name: prod} # the LoadBalancer for the control plane Machines
 spec:
   clusterNetwork:
     pods: {cidrBlocks: [10.244.0.0/16]}

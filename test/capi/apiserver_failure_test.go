@@ -20,14 +20,15 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// A front must fail in the ways in which an API server fails, or what is judged on it says nothing.
+// TestFakeAPIServerFailureModes checks that the fake hangs and crashes like a real API server,
+// which the scenarios rely on.
 func TestFrontFails(t *testing.T) {
 	asked := make(chan *url.URL, 1)
 	backend := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/watch" {
 			asked <- r.URL
 		}
-		fmt.Fprint(w, "it is I, "+r.Host)
+		fmt.Fprint(w, "hello from "+r.Host)
 	}))
 	t.Cleanup(backend.Close)
 	at := netip.MustParseAddrPort("127.77.200.1:6443")
@@ -65,12 +66,12 @@ func TestFrontFails(t *testing.T) {
 		t.Error(err)
 	}
 	if q := (<-asked).Query(); q.Has("resourceVersion") || !q.Has("watch") {
-		t.Errorf("the backend was asked for %s", q.Encode())
+		t.Errorf("backend got query %s, want watch without resourceVersion", q.Encode())
 	}
 
 	f.hang()
 	if _, err := get("/api", 100*time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("one that hangs answered: %v", err)
+		t.Errorf("request during a hang: got %v, want a timeout", err)
 	}
 	f.resume()
 	serves()
@@ -79,7 +80,7 @@ func TestFrontFails(t *testing.T) {
 		t.Helper()
 		poll.Eventually(t, soon, fmt.Sprintf("%d open connections", n), func(context.Context) error {
 			if has := len(f.open()); has != n {
-				return fmt.Errorf("there are %d", has)
+				return fmt.Errorf("got %d", has)
 			}
 			return nil
 		})
@@ -94,9 +95,9 @@ func TestFrontFails(t *testing.T) {
 	open(1)
 	f.crash()
 	if err := <-answered; err == nil || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("one that hung and crashed answered: %v", err)
+		t.Errorf("request in flight during a crash: got %v, want a connection error", err)
 	}
 	if _, err := get("/api", soon); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("one that has crashed answered: %v", err)
+		t.Errorf("request after a crash: got %v, want ECONNREFUSED", err)
 	}
 }

@@ -18,10 +18,10 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// applyDelay is how long the Foo cloud takes for a change of members.
+// applyDelay is how long the Foo cloud takes to apply a target change.
 const applyDelay = 5 * time.Second
 
-// foo serves by foo-provider's objects, which a class makes from a template.
+// foo uses a class that creates FooLoadBalancers from a template.
 var foo = dataPlane{name: "foo", serve: func(h *hub, class string) v1alpha1.LoadBalancerClassSpec {
 	t := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{}}}}}
 	t.SetGroupVersionKind(api.GroupVersion.WithKind("FooLoadBalancerTemplate"))
@@ -33,10 +33,10 @@ var foo = dataPlane{name: "foo", serve: func(h *hub, class string) v1alpha1.Load
 	}}
 }}
 
-// fooCloud is where the Foo cloud is asked.
+// fooCloud is the address of the Foo cloud API.
 const fooCloud = "127.0.0.1:9500"
 
-// startFooCloud starts the one that foo-providers speak to.
+// startFooCloud starts the simulated cloud that all foo-provider controllers share.
 func startFooCloud(t testing.TB) {
 	t.Helper()
 	kubetest.StartProcess(t, testkit.Command{Name: "the Foo cloud", Path: kubetest.Build(t, "examples/foo-provider"), Args: []string{
@@ -44,7 +44,7 @@ func startFooCloud(t testing.TB) {
 	}})
 }
 
-// startFooProvider installs foo-provider, and starts it with its rights.
+// startFooProvider installs foo-provider and starts it under its ServiceAccount.
 func (h *hub) startFooProvider() {
 	h.t.Helper()
 	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fooconfig.Manifests))
@@ -53,8 +53,9 @@ func (h *hub) startFooProvider() {
 	}})
 }
 
-// service serves by Services of the hub, which the real kube-proxy of this host sends to Machines. It learns of a change at most once a
-// second, as it is by default, and says of none that it has: that time, and more where the machine is busy, must have passed.
+// service uses Services in the hub, implemented by a real kube-proxy. kube-proxy syncs at most once
+// per second and does not acknowledge changes, so the drain timeout must cover its delay on a busy
+// host.
 var service = dataPlane{
 	name: "service", machines: machinesOfServices, leaves: 10 * time.Second,
 	serve: func(*hub, string) v1alpha1.LoadBalancerClassSpec {
@@ -62,10 +63,10 @@ var service = dataPlane{
 	},
 }
 
-// machinesOfServices are no addresses of loopback's: those are no endpoints that an EndpointSlice may have.
+// serviceMachineSubnet is outside 127.0.0.0/8 because EndpointSlices reject loopback addresses.
 const machinesOfServices = "198.18.%d.0/24"
 
-// startKubeProxy starts kube-proxy for a Node of this host.
+// startKubeProxy registers this host as a Node and starts kube-proxy on it.
 func (h *hub) startKubeProxy() {
 	h.t.Helper()
 	const node = "host"

@@ -26,15 +26,17 @@ import (
 )
 
 const (
-	// fleet is how many Clusters are made at once.
+	// fleetSize is the number of Clusters that the benchmark creates.
 	fleet = 100
-	// fleetWithin is how soon all have their endpoint, and fleetMemory what the manager needs then, in megabytes.
+	// The benchmark fails if publishing all endpoints takes longer than fleetTimeout, or if the
+	// manager uses more than maxManagerMB of memory.
 	fleetWithin = time.Minute
 	fleetMemory = 300
 )
 
-// BenchmarkClusters makes a hundred Clusters at once, without Machines, each with a load balancer of its control plane. It reports how long
-// after a load balancer its Cluster's endpoint is there, when the last one is, and what the manager's memory is then.
+// BenchmarkClusters creates 100 Clusters, each with a control plane LoadBalancer and no Machines.
+// It reports the delay from programming a LoadBalancer to publishing its endpoint, the total time,
+// and the manager's memory.
 func BenchmarkClusters(b *testing.B) {
 	h := newHub(b)
 	const namespace = "fleet"
@@ -47,33 +49,34 @@ func BenchmarkClusters(b *testing.B) {
 		}
 		poll.Eventually(b, 5*time.Minute, "the endpoints of all Clusters", func(context.Context) error { return s.has(fleet) })
 		delays := s.delays()
-		b.ReportMetric(0, "ns/op") // which says nothing: it is left out
+		b.ReportMetric(0, "ns/op") // Suppress the default metric.
 		b.ReportMetric(delays[len(delays)/2].Seconds(), "s/p50")
 		b.ReportMetric(delays[(len(delays)*99-1)/100].Seconds(), "s/p99")
 		took, memory := s.last().Sub(began), resident(b, h.manager.PID())
 		b.ReportMetric(took.Seconds(), "s/all")
 		b.ReportMetric(memory, "MB-manager")
 		if took > fleetWithin || memory > fleetMemory {
-			b.Errorf("all endpoints were there after %s, and the manager has %.0f MB: at most %s and %d MB are wanted", took, memory, fleetWithin, fleetMemory)
+			b.Errorf("publishing all endpoints took %s and the manager uses %.0f MB, want at most %s and %d MB", took, memory, fleetWithin, fleetMemory)
 		}
 		h.provisioned(namespace)
 	}
 }
 
-// fleetCluster is a Cluster with infrastructure in memory, and the load balancer of a control plane that it has not.
+// fleetCluster returns a Cluster without a control plane, its DevCluster and its LoadBalancer.
 func fleetCluster(namespace, name string) []client.Object {
 	metadata := metav1.ObjectMeta{Namespace: namespace, Name: name, Annotations: map[string]string{"loadbalancer.cluster.x-k8s.io/name": name}}
 	l := overHeldMembers(namespace)
 	l.Name, l.Spec.ClusterName = name, name
 	dev := infra("DevCluster", namespace, name)
-	dev.SetAnnotations(map[string]string{"example.com/backend": "in-memory", capiv1.PausedAnnotation: ""}) // until its Cluster has an endpoint
+	dev.SetAnnotations(map[string]string{"example.com/backend": "in-memory", capiv1.PausedAnnotation: ""}) // Paused until the Cluster has an endpoint.
 	dev.Object["spec"] = map[string]any{"backend": map[string]any{"inMemory": map[string]any{}}}
 	return []client.Object{l, &capiv1.Cluster{ObjectMeta: metadata, Spec: capiv1.ClusterSpec{
 		InfrastructureRef: capiv1.ContractVersionedObjectReference{APIGroup: "infrastructure.cluster.x-k8s.io", Kind: "DevCluster", Name: name},
 	}}, dev}
 }
 
-// provisioned lets the infrastructure of all Clusters go on, and waits until Cluster API has it, and still has our endpoints.
+// provisionClusters unpauses all DevClusters and waits until each Cluster has ready infrastructure
+// and an unchanged endpoint.
 func (h *hub) provisioned(namespace string) {
 	h.t.Helper()
 	all := &capiv1.ClusterList{}
@@ -84,23 +87,23 @@ func (h *hub) provisioned(namespace string) {
 	}
 	for _, c := range all.Items {
 		endpoint := c.Spec.ControlPlaneEndpoint
-		kubetest.WaitSlow(h.t, h.API, &c, soon, "infrastructure, and the endpoint as before", func(c *capiv1.Cluster) error {
+		kubetest.WaitSlow(h.t, h.API, &c, soon, "to have ready infrastructure and an unchanged endpoint", func(c *capiv1.Cluster) error {
 			if c.Spec.ControlPlaneEndpoint != endpoint {
-				return fmt.Errorf("its endpoint is %s", c.Spec.ControlPlaneEndpoint)
+				return fmt.Errorf("got endpoint %s", c.Spec.ControlPlaneEndpoint)
 			}
 			return isTrue(c.Status.Conditions, capiv1.ClusterInfrastructureReadyCondition)
 		})
 	}
 }
 
-// seen is when load balancers and Clusters were first seen to be ready for clients.
+// endpointTimes records, by name, when LoadBalancers and Clusters first became usable.
 type seen struct {
 	mu        sync.Mutex
-	served    map[string]time.Time // load balancers, once they are
-	published map[string]time.Time // Clusters, once they have an endpoint
+	served    map[string]time.Time // when each LoadBalancer was programmed
+	published map[string]time.Time // when each Cluster got its endpoint
 }
 
-// watch sees what becomes of the load balancers and Clusters of a namespace.
+// watch records endpointTimes for a namespace until the test ends.
 func (h *hub) watch(namespace string) *seen {
 	h.t.Helper()
 	s := &seen{served: map[string]time.Time{}, published: map[string]time.Time{}}
@@ -145,17 +148,19 @@ func (s *seen) see(o any) {
 	}
 }
 
-// has is an error unless that many Clusters have an endpoint, and are served.
+// checkCount returns an error unless n Clusters have an endpoint and n LoadBalancers are
+// programmed.
 func (s *seen) has(n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.published) < n || len(s.served) < n {
-		return fmt.Errorf("%d of them have one, and %d load balancers are served", len(s.published), len(s.served))
+		return fmt.Errorf("%d Clusters have an endpoint and %d LoadBalancers are programmed", len(s.published), len(s.served))
 	}
 	return nil
 }
 
-// delays are the times between a load balancer and its Cluster's endpoint, the shortest first. An endpoint may be there before.
+// delays returns the sorted times from programming a LoadBalancer to publishing its endpoint. An
+// endpoint that was published first counts as zero.
 func (s *seen) delays() []time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +183,7 @@ func (s *seen) last() (last time.Time) {
 	return last
 }
 
-// resident is a process's memory, in megabytes.
+// residentMB returns the resident set size of a process in megabytes.
 func resident(t testing.TB, pid int) float64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -190,6 +195,6 @@ func resident(t testing.TB, pid int) float64 {
 			return kB / 1000
 		}
 	}
-	t.Fatalf("process %d says nothing of its memory", pid)
+	t.Fatalf("/proc/%d/status has no VmRSS", pid)
 	return 0
 }

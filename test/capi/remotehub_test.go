@@ -17,19 +17,20 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-// apartStories are told of a control plane whose Machines are in another cluster than the hub.
+// remoteHubScenarios run against a management cluster that is separate from the hub.
 var apartStories = []story{
-	{name: "rolled out to another version", tell: rolledOut},
-	{name: "a member hangs, and is restarted", tell: restarted, dies: true},
-	{name: "a Machine is deleted, and the agent killed meanwhile", tell: managerKilled},
+	{name: "rolling upgrade", tell: rolledOut},
+	{name: "API server hangs and restarts", tell: restarted, dies: true},
+	{name: "agent killed during Machine deletion", tell: managerKilled},
 }
 
-// A control plane of Cluster API's own costs its clients nothing where Cluster API's management cluster isn't the hub either: an agent there
-// holds its Machines until the hub has heard of its proxies that they have stopped.
+// TestManagementCluster checks that no requests are lost when the management cluster is not the
+// hub. The agent blocks each Machine's deletion until the hub reports that the proxies have drained
+// it.
 func TestManagementCluster(t *testing.T) {
 	const tenant, namespace = "management", "clusters"
 	machines, plane := netip.MustParsePrefix("127.77.60.0/24"), dataPlanes[0]
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
 	elsewhere := startHub(t, "hub", t.TempDir())
 	elsewhere.startFairlead(managerMetrics)
 	elsewhere.proxied(plane)
@@ -50,10 +51,11 @@ func TestManagementCluster(t *testing.T) {
 	}
 	c.delete()
 	c.deleteLoadBalancer()
-	t.Logf("what becomes of a control plane whose load balancer another cluster serves\n%s", table)
+	t.Logf("results with a remote hub:\n%s", table)
 }
 
-// startAgent installs our kinds and an agent's rights, and starts one, by which a Tenant of the hub elsewhere is served.
+// startAgent installs the Fairlead CRDs and agent RBAC, and starts an agent that connects to the
+// remote hub as the given tenant.
 func (h *hub) startAgent(tenant string, elsewhere *hub) {
 	h.t.Helper()
 	ctx, cfg := h.t.Context(), h.RESTConfig()

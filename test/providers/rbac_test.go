@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// writes of each provider's ServiceAccount: what the security model of the load balancer proposal has a provider write, and no more.
+// allowedWrites lists the only write permissions that each provider's ServiceAccount may have.
 var writes = map[string][]string{
 	"foo-provider": {
 		"create events.k8s.io/events", "patch events.k8s.io/events",
@@ -35,12 +35,14 @@ var writes = map[string][]string{
 	},
 }
 
-// rarely used: an event that repeats; what changes after a move or a restore.
+// optionalWrites are permissions that the tests may leave unused. They are needed only for repeated
+// events, or after a move or restore.
 var rarely = map[string]bool{"patch events.k8s.io/events": true, "patch /secrets": true, "patch cluster.x-k8s.io/clusterendpoints": true}
 
-// rights asks the API server of each kind that it serves whether a provider may write it, and tries some of it.
+// testRBAC compares each provider's write permissions on all resources with allowedWrites, and
+// attempts some forbidden writes.
 func rights(t *testing.T, h *hub) {
-	h.Create(t, kubetest.Namespace("rights"))
+	h.Create(t, kubetest.Namespace("rbac"))
 	there := map[string]*unstructured.Unstructured{}
 	for kind, spec := range map[string]map[string]any{
 		"cluster.x-k8s.io/v1beta1 LoadBalancer": {}, "fairlead.dev/v1alpha1 TargetGroup": {},
@@ -50,7 +52,7 @@ func rights(t *testing.T, h *hub) {
 		version, name, _ := strings.Cut(kind, " ")
 		u.SetAPIVersion(version)
 		u.SetKind(name)
-		u.SetNamespace("rights")
+		u.SetNamespace("rbac")
 		u.SetName("x")
 		h.Create(t, u)
 		there[kind] = u
@@ -72,7 +74,7 @@ func rights(t *testing.T, h *hub) {
 				group = ""
 			}
 			if group == "authorization.k8s.io" || group == "authentication.k8s.io" {
-				continue // who one is, and what one may, everybody may ask
+				continue // Every user may create self-subject reviews.
 			}
 			for _, r := range l.APIResources {
 				for _, verb := range []string{"create", "update", "patch", "delete", "deletecollection"} {
@@ -83,7 +85,7 @@ func rights(t *testing.T, h *hub) {
 			}
 		}
 		if got := slices.Sorted(maps.Keys(allowed)); !slices.Equal(got, slices.Sorted(slices.Values(writes[name]))) {
-			t.Errorf("%s may\n%s\nand should\n%s", name, strings.Join(got, "\n"), strings.Join(writes[name], "\n"))
+			t.Errorf("%s has permissions:\n%s\nwant:\n%s", name, strings.Join(got, "\n"), strings.Join(writes[name], "\n"))
 		}
 		theirs, err := client.New(cfg, client.Options{})
 		kubetest.Must(t, err)
@@ -97,7 +99,7 @@ func rights(t *testing.T, h *hub) {
 				"delete":              func(u *unstructured.Unstructured) error { return theirs.Delete(t.Context(), u) },
 			} {
 				if err := write(u.DeepCopy()); !apierrors.IsForbidden(err) {
-					t.Errorf("%s tries to %s a %s: %v", name, how, kind, err)
+					t.Errorf("%s tried to %s a %s: got %v, want Forbidden", name, how, kind, err)
 				}
 			}
 		}
@@ -109,14 +111,15 @@ func may(t *testing.T, c kubernetes.Interface, verb, group, resource string) boo
 	resource, subresource, _ := strings.Cut(resource, "/")
 	review, err := c.AuthorizationV1().SelfSubjectAccessReviews().Create(t.Context(), &authorizationv1.SelfSubjectAccessReview{
 		Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &authorizationv1.ResourceAttributes{
-			Namespace: "rights", Verb: verb, Group: group, Resource: resource, Subresource: subresource,
+			Namespace: "rbac", Verb: verb, Group: group, Resource: resource, Subresource: subresource,
 		}},
 	}, metav1.CreateOptions{})
 	kubetest.Must(t, err)
 	return review.Status.Allowed
 }
 
-// onlyTheirOwn: in all stories together the providers were denied nothing, and wrote what they are to write alone.
+// checkAuditLog checks that no provider write was denied or unexpected, and that the providers used
+// all their required permissions.
 func onlyTheirOwn(t *testing.T, h *hub) {
 	t.Helper()
 	all, _, err := h.Writes(0)
@@ -124,23 +127,23 @@ func onlyTheirOwn(t *testing.T, h *hub) {
 	used := map[string]map[string]bool{"foo-provider": {}, "fks-provider": {}}
 	for _, w := range all {
 		name := w.User[strings.LastIndex(w.User, ":")+1:]
-		if used[name] == nil || w.Namespace == "rights" || w.Group == "authorization.k8s.io" {
-			continue // there they were denied on purpose
+		if used[name] == nil || w.Namespace == "rbac" || w.Group == "authorization.k8s.io" {
+			continue // Skip other users and the deliberate attempts in testRBAC.
 		}
 		if w.StatusCode == http.StatusForbidden {
-			t.Errorf("%s may not %s %s %s", name, w.Verb, w.Resource, w.Name)
+			t.Errorf("%s was forbidden to %s %s %s", name, w.Verb, w.Resource, w.Name)
 		}
 		used[name][fmt.Sprintf("%s %s/%s", w.Verb, w.Group, w.Resource)] = true
 	}
 	for name, what := range used {
 		for w := range what {
 			if !slices.Contains(writes[name], w) {
-				t.Errorf("%s wrote: %s", name, w)
+				t.Errorf("%s made an unexpected write: %s", name, w)
 			}
 		}
 		for _, w := range writes[name] {
 			if !rarely[w] && !what[w] {
-				t.Errorf("%s may %s, and never does", name, w)
+				t.Errorf("%s never used its permission to %s", name, w)
 			}
 		}
 	}

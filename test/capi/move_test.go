@@ -26,24 +26,24 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// carried are load balancers over the Machines of a Cluster, which serve clients while clusterctl moves it to another hub: one by a proxy,
-// and one by foo-provider.
+// moveFixture has two load balancers that serve traffic while clusterctl moves their Cluster to
+// another hub. One uses a proxy and the other foo-provider.
 type carried struct {
 	t         testing.TB
 	machines  []*capiv1.Machine
 	balancers []*balancer
 }
 
-// balancer is one of them, as it was before the move.
+// balancer records a LoadBalancer's initial state and the client that sends traffic to it.
 type balancer struct {
 	*clusterv1.LoadBalancer
 	at      netip.AddrPort
-	outside string // what foo-provider has for it in its cloud; "": nothing
+	outside string // ID in the Foo cloud; empty for other backends
 	visitor *visitor
 }
 
-// carry makes Machines of a Cluster and load balancers over them, and waits until each Machine answers by each. Both hubs get what their
-// operators provide: a pool, classes, foo-provider.
+// startMoveFixture creates Machines and load balancers for cluster and starts sending traffic. It
+// sets up the address pool, classes and foo-provider on both hubs.
 func (h *hub) carry(cluster *capiv1.Cluster, to *hub) *carried {
 	h.t.Helper()
 	c := &carried{t: h.t}
@@ -83,13 +83,13 @@ func (h *hub) carry(cluster *capiv1.Cluster, to *hub) *carried {
 		b.visitor.watchedMember()
 	}
 	if c.balancers[1].outside == "" {
-		h.t.Fatal("foo-provider has made nothing")
+		h.t.Fatal("foo-provider did not create a cloud load balancer")
 	}
 	c.visited()
 	return c
 }
 
-// overWorkers is a load balancer over all Machines of a Cluster, of a class.
+// workerLoadBalancer returns a LoadBalancer that selects all Machines of cluster.
 func overWorkers(cluster *capiv1.Cluster, class string) *clusterv1.LoadBalancer {
 	l := overHeldMembers(cluster.Namespace)
 	l.Name, l.Spec.ClassName, l.Spec.ClusterName, l.Spec.Role = "workers-"+class, class, cluster.Name, clusterv1.RoleWorkload
@@ -97,7 +97,7 @@ func overWorkers(cluster *capiv1.Cluster, class string) *clusterv1.LoadBalancer 
 	return l
 }
 
-// worker makes a Machine of a Cluster, and says of it what Cluster API's controllers would.
+// createWorker creates a Machine and sets its status as Cluster API would.
 func (h *hub) worker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv1.Machine {
 	h.t.Helper()
 	m := &capiv1.Machine{
@@ -118,13 +118,12 @@ func (h *hub) worker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv
 	return m
 }
 
-// runs gives a Machine its status.
 func (h *hub) runs(m *capiv1.Machine, s capiv1.MachineStatus) {
 	h.t.Helper()
 	change(h, m, h.API.Status().Patch, func() { m.Status = s })
 }
 
-// startAnswering starts what an API server of each Machine answers with, as far as visitors ask.
+// startStubBackend starts a server with the few Kubernetes API paths that trafficClient requests.
 func startAnswering(t testing.TB) netip.AddrPort {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -132,7 +131,7 @@ func startAnswering(t testing.TB) netip.AddrPort {
 	ends := make(chan struct{})
 	mux.HandleFunc("/api/v1/nodes", func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusOK)
-		_ = http.NewResponseController(w).Flush() // a watch begins, in which nothing happens
+		_ = http.NewResponseController(w).Flush() // Start a watch that never sends an event.
 		select {
 		case <-r.Context().Done():
 		case <-ends:
@@ -146,13 +145,14 @@ func startAnswering(t testing.TB) netip.AddrPort {
 	return netip.MustParseAddrPort(s.Listener.Addr().String())
 }
 
-// has waits until a load balancer serves where it did, and sends to all Machines, which it holds.
+// waitForTargets waits until b has its original address and every Machine is an active target with
+// a deletion hook.
 func (c *carried) has(h *hub, b *balancer) {
 	c.t.Helper()
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: b.Namespace, Name: b.Name}}
-	kubetest.WaitSlow(c.t, h.API, l, soon, "to send to all Machines, as before", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(c.t, h.API, l, soon, "to have its original address and all Machines active", func(l *clusterv1.LoadBalancer) error {
 		if s := l.Status; len(s.Addresses) != 1 || s.Addresses[0].Value != b.at.Addr().String() || len(s.ActiveTargets) != len(c.machines) {
-			return fmt.Errorf("its status is %+v", s)
+			return fmt.Errorf("got status %+v", s)
 		}
 		for _, m := range c.machines {
 			has := &capiv1.Machine{}
@@ -160,14 +160,14 @@ func (c *carried) has(h *hub, b *balancer) {
 				return err
 			}
 			if !lifecycle.Hooked(has.Annotations, l.Name) {
-				return fmt.Errorf("Machine %s isn't held: %v", m.Name, has.Annotations)
+				return fmt.Errorf("Machine %s has no deletion hook; annotations: %v", m.Name, has.Annotations)
 			}
 		}
 		return nil
 	})
 }
 
-// outside is the ID of what foo-provider has in its cloud for a load balancer; "": it has no object.
+// cloudID returns the ID of l in the Foo cloud, or "" if l has no FooLoadBalancer.
 func (h *hub) outside(l *clusterv1.LoadBalancer) string {
 	h.t.Helper()
 	o := &unstructured.Unstructured{}
@@ -181,7 +181,7 @@ func (h *hub) outside(l *clusterv1.LoadBalancer) string {
 	return id
 }
 
-// visited has all load balancers be visited some more.
+// waitForTraffic waits until each load balancer has received another batch of requests.
 func (c *carried) visited() {
 	c.t.Helper()
 	for _, b := range c.balancers {
@@ -189,8 +189,8 @@ func (c *carried) visited() {
 	}
 }
 
-// are holds the other hub to the move: once Machines are known there, and the proxy follows, all is as it was, and no client has lost
-// anything. What the first hub had is gone, and nothing outside with it.
+// checkMoved restores Machine status on the new hub and switches the proxy to it. It checks that
+// addresses and cloud resources are unchanged and that no request or watch was interrupted.
 func (c *carried) are(from, to *hub) {
 	c.t.Helper()
 	c.visited()
@@ -223,10 +223,10 @@ func (c *carried) are(from, to *hub) {
 	for _, b := range c.balancers {
 		c.has(to, b)
 		if id := to.outside(b.LoadBalancer); id != b.outside {
-			c.t.Errorf("outside it has %q, and had %q", id, b.outside)
+			c.t.Errorf("cloud ID after the move = %q, want %q", id, b.outside)
 		}
 		if id := from.outside(b.LoadBalancer); id != "" {
-			c.t.Errorf("the first hub still has %s", id)
+			c.t.Errorf("source hub still has the FooLoadBalancer with ID %s", id)
 		}
 	}
 	c.visited()
@@ -237,7 +237,7 @@ func (c *carried) are(from, to *hub) {
 			c.t.Errorf("%d requests to %s were lost", n, b.Name)
 		}
 		if n := b.visitor.ended("cut") + b.visitor.ended("ended"); n > 0 {
-			c.t.Errorf("%d watches by %s ended", n, b.Name)
+			c.t.Errorf("%d watches through %s were interrupted", n, b.Name)
 		}
 	}
 }

@@ -16,11 +16,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// watchesEnd is how long a client's watch may hold up the deletion of the Machine that it is with.
+// defaultDrainTimeout limits how long an open watch delays the deletion of its Machine.
 const watchesEnd = 2 * time.Second
 
-// overHeldMembers is a load balancer of the Machines of its Cluster's control plane, each of which our manager holds until whoever serves has
-// stopped. Its class has its namespace's name. A hook gives up later than a test does.
+// hookedLoadBalancer returns a control plane LoadBalancer with PreDrain hooks, whose class is named
+// after the namespace. Its maxWait exceeds the test timeouts, so a stuck hook fails the test.
 func overHeldMembers(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: clusterName},
@@ -34,8 +34,8 @@ func overHeldMembers(namespace string) *clusterv1.LoadBalancer {
 	}
 }
 
-// readiness is how API servers are asked where it isn't known that they are some. One that answers nothing is found out after 3 s at the
-// latest.
+// readiness returns an API server health check for LoadBalancers without the control plane role. It
+// detects a hung server within 3 s.
 func readiness() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{
 		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz",
@@ -43,7 +43,8 @@ func readiness() *clusterv1.HealthCheck {
 	}
 }
 
-// overWrittenMembers is a load balancer of the members that writeMembers writes.
+// manualLoadBalancer returns a LoadBalancer that selects the TargetGroup maintained by
+// writeTargets.
 func overWrittenMembers(namespace string, p dataPlane) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: clusterName},
@@ -56,8 +57,8 @@ func overWrittenMembers(namespace string, p dataPlane) *clusterv1.LoadBalancer {
 	}
 }
 
-// writeMembers has a load balancer's members be the Machines that there are: one is added when it has an address, and removed when it is
-// gone, as by whoever holds up no Machine's deletion.
+// writeTargets mimics a controller without deletion hooks: it adds a Machine as a target once it
+// has an address, and removes it only after the Machine is gone.
 func (h *hub) writeMembers(ctx context.Context, namespace string, machines []capiv1.Machine) error {
 	targets := []v1alpha1.Target{}
 	for _, m := range machines {

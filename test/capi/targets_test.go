@@ -15,15 +15,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// has waits until the load balancer has that many members, all active and held by its hook, if by any, and sends to none besides.
+// waitForTargets waits until the cluster has n Machines and they are the LoadBalancer's only
+// targets, all active. They must have a deletion hook exactly if hooks are enabled.
 func (c *cluster) has(n int) {
 	c.t.Helper()
-	kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, soon, fmt.Sprintf("%d members", n), func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, soon, fmt.Sprintf("%d targets", n), func(l *clusterv1.LoadBalancer) error {
 		var names []string
 		for _, m := range c.machines() {
 			names = append(names, m.Name)
 			if hooked := lifecycle.Hooked(m.Annotations, l.Name); hooked != (c.members == held) {
-				return fmt.Errorf("Machine %s is held: %t, %v", m.Name, hooked, m.Annotations)
+				return fmt.Errorf("Machine %s: unexpected hook presence %t; annotations: %v", m.Name, hooked, m.Annotations)
 			}
 		}
 		targets, err := c.targets(c.t.Context())
@@ -32,13 +33,13 @@ func (c *cluster) has(n int) {
 		}
 		slices.Sort(names)
 		if s := l.Status; len(names) != n || !slices.Equal(s.ActiveTargets, names) || len(s.Targets) != n || !slices.Equal(targets, names) {
-			return fmt.Errorf("its Machines are %v, its targets %v, in its status %+v", names, targets, s)
+			return fmt.Errorf("got Machines %v, targets %v, status %+v", names, targets, s)
 		}
 		return nil
 	})
 }
 
-// drained is an error while a member takes new connections.
+// checkDraining returns an error if the Machine is a target in any state but Draining.
 func (c *cluster) drained(ctx context.Context, machine string) error {
 	list := &v1alpha1.TargetGroupList{}
 	if err := c.hub.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
@@ -47,14 +48,14 @@ func (c *cluster) drained(ctx context.Context, machine string) error {
 	for _, g := range list.Items {
 		for _, t := range g.Spec.Targets {
 			if t.Name == machine && t.State != v1alpha1.TargetDraining {
-				return fmt.Errorf("it is %q in TargetGroup %s", t.State, g.Name)
+				return fmt.Errorf("target is %q in TargetGroup %s", t.State, g.Name)
 			}
 		}
 	}
 	return nil
 }
 
-// targets are those of all TargetGroups, by name.
+// targets returns the sorted target names of all TargetGroups in the namespace.
 func (c *cluster) targets(ctx context.Context) ([]string, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := c.hub.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
@@ -70,14 +71,15 @@ func (c *cluster) targets(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// deleteLoadBalancer deletes the load balancer, and waits until nothing of it is left, its TargetGroups among that where it made them.
+// deleteLoadBalancer deletes the LoadBalancer and waits until it and its generated TargetGroups are
+// gone.
 func (c *cluster) deleteLoadBalancer() {
 	c.t.Helper()
 	l := c.loadBalancer
 	c.hub.Delete(c.t, l)
 	poll.Eventually(c.t, soon, kubetest.Describe(l)+" to be gone, with its TargetGroups", func(ctx context.Context) error {
 		if err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(l), l); err == nil {
-			return fmt.Errorf("it is there: %+v", l.Status)
+			return fmt.Errorf("still exists: %+v", l.Status)
 		} else if client.IgnoreNotFound(err) != nil {
 			return err
 		}

@@ -24,13 +24,14 @@ import (
 )
 
 const (
-	// shortWait is the maxWait of stories in which it passes.
+	// shortWait is the maxWait for scenarios that let it expire.
 	shortWait = 5 * time.Second
-	// managerMetrics is where the hub's manager serves its own.
+	// managerMetrics is the manager's metrics address.
 	managerMetrics = "127.0.0.1:9400"
 )
 
-// hooks has Machines be held in another way, and for another time. It returns what has them be held as before.
+// setHooks changes the LoadBalancer's machineHooks and drainTimeout, and waits until every Machine
+// has the hook. It returns a function that restores the defaults.
 func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then clusterv1.OnMaxWait, drain time.Duration) (before func()) {
 	c.t.Helper()
 	patch := func(kind clusterv1.HookType, wait time.Duration, then clusterv1.OnMaxWait, drain time.Duration) {
@@ -51,22 +52,24 @@ func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then cluste
 	return func() { patch(clusterv1.HookPreDrain, 4*patience, clusterv1.OnMaxWaitRelease, watchesEnd) }
 }
 
-// waits waits until Cluster API says that it waits with a Machine's deletion, for a reason, and for our hook.
+// waitForBlockedDeletion waits until m has the Fairlead hook and its Deleting condition has the
+// given reason.
 func (c *cluster) waits(m *capiv1.Machine, reason string) {
 	c.t.Helper()
 	kubetest.WaitSlow(c.t, c.hub.API, m, soon, reason, func(m *capiv1.Machine) error {
 		at := meta.FindStatusCondition(m.Status.Conditions, capiv1.MachineDeletingCondition)
 		if at == nil || at.Reason != reason {
-			return fmt.Errorf("it says %+v", at)
+			return fmt.Errorf("got Deleting condition %+v", at)
 		}
 		if !lifecycle.Hooked(m.Annotations, c.loadBalancer.Name) {
-			return errors.New("it isn't held")
+			return errors.New("Machine has no deletion hook")
 		}
 		return nil
 	})
 }
 
-// heldLater: with PreTerminate a Machine's Node is drained at once, and its infrastructure stays until proxies have stopped.
+// deleteWithPreTerminateHook checks that a PreTerminate hook lets the Node drain but keeps the
+// infrastructure until the proxies have drained the Machine.
 func heldLater(c *cluster, v *visitor) {
 	before := c.hooks(clusterv1.HookPreTerminate, 4*patience, clusterv1.OnMaxWaitRelease, 5*watchesEnd)
 	m := c.leaves(v)
@@ -75,7 +78,8 @@ func heldLater(c *cluster, v *visitor) {
 	before()
 }
 
-// stuck has the proxy hang, and a Machine be deleted. It returns once the Machine has been held for longer than maxWait says, or let go.
+// deleteWithHungProxy pauses the proxy and deletes a Machine with a short maxWait. The returned
+// functions resume the proxy and restore the hook settings.
 func (c *cluster) stuck(v *visitor, then clusterv1.OnMaxWait) (m *capiv1.Machine, resume, before func()) {
 	c.t.Helper()
 	before = c.hooks(clusterv1.HookPreDrain, shortWait, then, watchesEnd)
@@ -88,20 +92,21 @@ func (c *cluster) stuck(v *visitor, then clusterv1.OnMaxWait) (m *capiv1.Machine
 	return c.leaves(v), resume, before
 }
 
-// blocked: with Block a Machine is held for as long as a proxy hangs, and serves; it goes when the proxy is back.
+// blockAfterMaxWait checks that with onMaxWait: Block, a deleted Machine keeps serving until the
+// hung proxy recovers.
 func blocked(c *cluster, v *visitor) {
 	m, resume, before := c.stuck(v, clusterv1.OnMaxWaitBlock)
-	poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be held for longer than maxWait", func(ctx context.Context) error {
+	poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be blocked for longer than maxWait", func(ctx context.Context) error {
 		held, err := gauge(ctx, managerMetrics, "fairlead_held_machine_oldest_seconds")
 		if err == nil && held < 2*shortWait.Seconds() {
-			err = fmt.Errorf("it is held for %g s", held)
+			err = fmt.Errorf("blocked for %g s", held)
 		}
 		return err
 	})
 	answers := v.of(m.Name)
 	v.more(quiet)
 	if v.of(m.Name) == answers {
-		c.t.Errorf("%s answers nothing while it is held", kubetest.Describe(m))
+		c.t.Errorf("%s served no requests while its deletion was blocked", kubetest.Describe(m))
 	}
 	c.waits(m, capiv1.MachineDeletingWaitingForPreDrainHookReason)
 	resume()
@@ -109,7 +114,8 @@ func blocked(c *cluster, v *visitor) {
 	before()
 }
 
-// released: with Release a Machine goes after maxWait though a proxy hangs, which sends to it until it is back. What is lost until then is excused.
+// releaseAfterMaxWait checks that with onMaxWait: Release, a Machine is deleted although the proxy
+// hangs. Requests may fail until the proxy recovers.
 func released(c *cluster, v *visitor) {
 	m, resume, before := c.stuck(v, clusterv1.OnMaxWaitRelease)
 	c.gone(m)
@@ -121,7 +127,8 @@ func released(c *cluster, v *visitor) {
 	v.more(quiet)
 }
 
-// left: once managers are gone for good, their command lets Machines go, and Cluster API deletes them.
+// testManagerCleanup stops the manager and checks that `manager cleanup` removes all hooks, so that
+// Cluster API can delete the Machines.
 func (c *cluster) left() {
 	c.t.Helper()
 	c.whole()
@@ -138,7 +145,7 @@ func (c *cluster) left() {
 	c.delete()
 }
 
-// gauge is a metric without labels, of whoever serves metrics there.
+// gauge scrapes an address and returns the value of a metric without labels.
 func gauge(ctx context.Context, at, name string) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+at+"/metrics", nil)
 	if err != nil {

@@ -20,34 +20,36 @@ import (
 	capiv1 "sigs.k8s.io/cluster-api/api/core/v1beta2"
 )
 
-var all = flag.Bool("all", false, "tell all stories of all control planes")
+var all = flag.Bool("all", false, "run every scenario on every data plane that supports it")
 
 const (
-	// quiet is how many requests are made before a story begins: all must be answered, or what is judged is this machine.
+	// requestBatch is the number of requests sent between steps. The first batch must succeed, to
+	// rule out problems with the test host.
 	quiet = 50
-	// atOnce is what a member that dies without a warning may cost: as much as is sent in that time. Only stories that are all told, for their
-	// figures, are held to it: beside much else it takes longer, and no more than thrice that.
+	// maxOutage is how much traffic, measured in sending time, an unplanned API server failure may
+	// lose. See withSlack.
 	atOnce = 2 * time.Second
-	// promptly is how soon after its load balancer is served a control plane's endpoint is published, where all stories are told.
+	// maxPublishDelay limits the time from programming a LoadBalancer to publishing its endpoint. It
+	// is enforced only with -all.
 	promptly = time.Second
 )
 
-// world is a control plane behind a load balancer of ours.
+// variant is a combination of data plane and target mode. Each variant gets its own Cluster.
 type world struct {
-	number int // from 1
+	number int // starts at 1; selects the subnets
 	plane  dataPlane
 	members
 }
 
-// members is how a control plane's Machines are members of its load balancer.
+// targetMode determines how deleted Machines are removed from the load balancer.
 type members int
 
 const (
-	// held until whoever serves has stopped.
+	// withHooks blocks a Machine's deletion until it is drained.
 	held members = iota
-	// drained when they are deleted, while nobody waits for it.
+	// withoutHooks drains a deleted Machine but does not block its deletion.
 	drained
-	// written by the test: one is taken out when it is gone.
+	// manualTargets makes the test write the TargetGroup and remove a Machine only after it is gone.
 	written
 )
 
@@ -58,7 +60,6 @@ func (w world) String() string {
 	return w.plane.name + "/none"
 }
 
-// worlds are those that stories are told of.
 func worlds() []world {
 	told := []world{{1, dataPlanes[0], held}, {2, dataPlanes[1], held}, {3, dataPlanes[0], written}, {4, foo, held}, {5, foo, drained}, {6, service, held}, {7, service, written}}
 	if *all {
@@ -67,7 +68,7 @@ func worlds() []world {
 	return told
 }
 
-// start has a world's control plane be there, with three members.
+// start creates the variant's Cluster with three control plane replicas.
 func (w world) start(h *hub) *cluster {
 	h.t.Helper()
 	namespace := strings.ReplaceAll(w.String(), "/", "-")
@@ -91,21 +92,21 @@ func (w world) start(h *hub) *cluster {
 	return c
 }
 
-// story is what happens to a control plane of three members, which has three in the end.
+// scenario is a disruption of a control plane that starts and ends with three replicas.
 type story struct {
 	name string
-	// in is the world that it is told of, or each, unless all are told. "" leaves it out.
+	// runsOn names the variant to use by default, or is allVariants. If it is empty, the scenario
+	// runs only with -all.
 	in   string
 	tell func(*cluster, *visitor)
-	// only are the worlds that it can be told of; nil: any.
+	// only, if not nil, restricts the scenario to the variants that support it.
 	only func(world) bool
-	// dies says that a member does, without a warning.
+	// unplanned is true if an API server fails without being drained.
 	dies bool
 }
 
 const each = "each"
 
-// of says that the story is told of a world.
 func (s story) of(w world) bool {
 	if s.only != nil && !s.only(w) {
 		return false
@@ -113,35 +114,36 @@ func (s story) of(w world) bool {
 	return *all || s.in == each || s.in == w.String()
 }
 
-// asks says that whoever serves a world asks its members whether they can, and not only whether they take connections.
+// checksReadiness reports whether the variant's health checks use HTTPS instead of only TCP.
 func asks(w world) bool { return w.plane.serve == nil }
 
-// notices says that whoever serves a world asks its members at all.
+// hasHealthChecks reports whether the variant checks target health at all.
 func notices(w world) bool { return w.plane.name != service.name }
 
 func one(name string) func(world) bool { return func(w world) bool { return w.String() == name } }
 
-// stories are those that disturb one control plane: they are told of several at once. In the first, something is lost without hooks.
+// scenarios affect only one control plane, so variants run them in parallel. The first scenario
+// must lose requests without hooks.
 var stories = []story{
-	{name: "rolled out to another version", in: each, tell: rolledOut},
+	{name: "rolling upgrade", in: each, tell: rolledOut},
 	{name: "scaled from 3 to 1 to 3", in: "builtin/hooks", tell: func(c *cluster, _ *visitor) { c.scale(1); c.scale(3) }},
-	{name: "a Machine is deleted", tell: func(c *cluster, v *visitor) { c.replaced(c.leaves(v), 3) }},
-	{name: "a Machine is deleted, and held before its infrastructure goes", tell: heldLater, only: one("builtin/hooks")},
-	{name: "a well Machine is remediated", in: "builtin/hooks", tell: remediatedWell},
-	{name: "a member crashes, and is remediated", in: "nftables/hooks", tell: remediated, only: notices, dies: true},
-	{name: "a member hangs, and is restarted", in: "nftables/hooks", tell: restarted, only: asks, dies: true},
+	{name: "Machine deleted", tell: func(c *cluster, v *visitor) { c.replaced(c.leaves(v), 3) }},
+	{name: "Machine deleted with a PreTerminate hook", tell: heldLater, only: one("builtin/hooks")},
+	{name: "healthy Machine remediated", in: "builtin/hooks", tell: remediatedWell},
+	{name: "API server crashes and is remediated", in: "nftables/hooks", tell: remediated, only: notices, dies: true},
+	{name: "API server hangs and restarts", in: "nftables/hooks", tell: restarted, only: asks, dies: true},
 }
 
-// hubStories disturb the hub.
+// hubScenarios disrupt shared components, so they run sequentially.
 var hubStories = []story{
-	{name: "a Machine is deleted, and the manager killed meanwhile", in: "builtin/hooks", tell: managerKilled},
-	{name: "a Machine is deleted, and the hub's API server restarted meanwhile", in: "nftables/hooks", tell: hubRestarted},
-	{name: "a Machine is deleted while the proxy hangs, which it waits for", tell: blocked, only: one("nftables/hooks")},
-	{name: "a Machine is deleted while the proxy hangs, and goes after maxWait", tell: released, only: one("nftables/hooks")},
+	{name: "manager killed during Machine deletion", in: "builtin/hooks", tell: managerKilled},
+	{name: "hub API server restarted during Machine deletion", in: "nftables/hooks", tell: hubRestarted},
+	{name: "hung proxy blocks Machine deletion", tell: blocked, only: one("nftables/hooks")},
+	{name: "Machine deleted after maxWait despite a hung proxy", tell: released, only: one("nftables/hooks")},
 }
 
-// What becomes of a control plane of Cluster API's own costs its clients nothing, where its Machines are held.
-func TestStories(t *testing.T) {
+// TestScenarios checks that with deletion hooks, planned control plane changes lose no requests.
+func TestScenarios(t *testing.T) {
 	h := newHub(t)
 	startFooCloud(t)
 	h.startFooProvider()
@@ -154,16 +156,16 @@ func TestStories(t *testing.T) {
 			t.Run(s.name, func(t *testing.T) { table.add(w, s, c.in(t).told(s)) })
 		}
 	}
-	t.Run("side by side", func(t *testing.T) {
+	t.Run("parallel", func(t *testing.T) {
 		t.Run("an external control plane", func(t *testing.T) {
 			t.Parallel()
 			externalControlPlane(h.in(t))
 		})
-		t.Run("control planes that a provider's cloud runs", func(t *testing.T) {
+		t.Run("managed control planes", func(t *testing.T) {
 			t.Parallel()
 			managedControlPlanes(h.in(t))
 		})
-		t.Run("Nodes of the hub", func(t *testing.T) {
+		t.Run("Node targets", func(t *testing.T) {
 			t.Parallel()
 			nodes(h.in(t))
 		})
@@ -179,7 +181,7 @@ func TestStories(t *testing.T) {
 		}
 	})
 	if t.Failed() {
-		t.FailNow() // what would follow needs all that is there now
+		t.FailNow() // The remaining subtests need all clusters.
 	}
 	for i, w := range told {
 		t.Run(w.String(), func(t *testing.T) {
@@ -201,11 +203,11 @@ func TestStories(t *testing.T) {
 			})
 		}
 	})
-	t.Run("left by managers", func(t *testing.T) { clusters[1].in(t).left() })
-	t.Logf("what becomes of a control plane\n%s", table)
+	t.Run("manager cleanup", func(t *testing.T) { clusters[1].in(t).left() })
+	t.Logf("results:\n%s", table)
 }
 
-// bound is what a figure is held to.
+// withSlack triples a time limit to allow for a busy host, except in benchmark runs (-all).
 func bound(figure time.Duration) time.Duration {
 	if *all {
 		return figure
@@ -213,14 +215,14 @@ func bound(figure time.Duration) time.Duration {
 	return 3 * figure
 }
 
-// told tells a story of a control plane while it is visited, and judges what was lost.
+// runScenario runs s under client traffic and checks how many requests were lost.
 func (c *cluster) told(s story) lost {
 	c.t.Helper()
 	c.whole()
 	v := c.visited()
 	v.more(quiet)
 	if v.failed() > 0 {
-		c.t.Fatalf("requests fail before anything is changed: %s", v)
+		c.t.Fatalf("requests failed before the scenario started: %s", v)
 	}
 	s.tell(c, v)
 	c.whole()
@@ -231,7 +233,7 @@ func (c *cluster) told(s story) lost {
 	poll.Eventually(c.t, soon, "each Machine to answer", func(context.Context) error {
 		for name, answers := range before {
 			if v.of(name) == answers {
-				return fmt.Errorf("%s answers nothing", name)
+				return fmt.Errorf("no new responses from %s", name)
 			}
 		}
 		return nil
@@ -243,14 +245,15 @@ func (c *cluster) told(s story) lost {
 	case c.members == held && v.unexcused() > 0:
 		c.t.Errorf("%d requests were lost", v.unexcused())
 	case c.members == held && s.dies && l.worth() > bound(atOnce):
-		c.t.Errorf("the requests of %s were lost", l.worth())
+		c.t.Errorf("lost %s of traffic, which exceeds the limit", l.worth())
 	case c.members != held && s.name == stories[0].name && l.failed == 0:
-		c.t.Error("no request was lost without hooks: then nothing is proved by a control plane that loses none with them")
+		c.t.Error("no requests were lost without hooks, so the scenario cannot show that hooks prevent loss")
 	}
 	return l
 }
 
-// whole waits until a control plane has three members, and traffic goes to each, and nowhere else.
+// waitForSteadyState waits until the control plane has three replicas and they are the only
+// targets.
 func (c *cluster) whole() {
 	c.t.Helper()
 	c.settle(3)
@@ -269,7 +272,8 @@ func rolledOut(c *cluster, _ *visitor) {
 	}
 }
 
-// leaves deletes a Machine that a client's watch is held with. Where Machines are held it returns while the watch holds that one up.
+// deleteWatchedMachine deletes a Machine that serves an open watch. With hooks, it returns once the
+// Machine is draining, while the watch still delays the deletion.
 func (c *cluster) leaves(v *visitor) *capiv1.Machine {
 	c.t.Helper()
 	m := c.machine(v.watchedMember())
@@ -294,7 +298,8 @@ func hubRestarted(c *cluster, v *visitor) {
 	c.replaced(m, 3)
 }
 
-// noticed waits until it is known that a member has died without a warning. What was begun before may be lost, and nothing after a moment more.
+// waitForFailover waits until the load balancer detects a failed Machine. Failures are ignored up
+// to one batch of requests after that.
 func (c *cluster) noticed(v *visitor, machine string) {
 	c.t.Helper()
 	if c.members != written {
@@ -304,7 +309,7 @@ func (c *cluster) noticed(v *visitor, machine string) {
 					return nil
 				}
 			}
-			return fmt.Errorf("its targets are %+v", l.Status.Targets)
+			return fmt.Errorf("got targets %+v", l.Status.Targets)
 		})
 	}
 	v.more(quiet)
@@ -323,8 +328,8 @@ func remediated(c *cluster, v *visitor) {
 	c.hub.Delete(c.t, check)
 }
 
-// remediatedWell has somebody ask for the remediation of a Machine whose API server is well. Where Machines are held it waits for the watch that
-// is held with it, as any other does.
+// remediateHealthyMachine requests remediation of a Machine with a healthy API server. With hooks,
+// the Machine must drain like any other deleted Machine.
 func remediatedWell(c *cluster, v *visitor) {
 	check := c.healthCheck()
 	c.hub.Ensure(c.hub.t, check)
@@ -333,7 +338,7 @@ func remediatedWell(c *cluster, v *visitor) {
 	if c.members == held {
 		poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be drained", func(ctx context.Context) error { return c.drained(ctx, m.Name) })
 		if has := c.machine(m.Name); !lifecycle.Hooked(has.Annotations, c.loadBalancer.Name) {
-			c.t.Errorf("Machine %s isn't held: %v, %v", m.Name, has.Annotations, whatIsWrong(has.Status.Conditions))
+			c.t.Errorf("Machine %s has no deletion hook: %v, %v", m.Name, has.Annotations, whatIsWrong(has.Status.Conditions))
 		}
 	}
 	c.replaced(m, 3)

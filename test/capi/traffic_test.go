@@ -21,20 +21,19 @@ import (
 )
 
 const (
-	// visitPatience is how long an answer may take. It is long, so that a busy machine isn't taken for a lost request.
+	// requestTimeout is long so that a slow response on a busy host does not count as lost.
 	visitPatience = 10 * time.Second
-	// holders hold a watch each.
+	// numWatches is the number of watches that each client keeps open.
 	holders = 2
-	// apart is how far from each other failed requests are that belong to two outages.
+	// outageGap is the minimum time between failures that are reported as separate outages.
 	apart = time.Second
 	clock = "15:04:05.000"
 )
 
-// visitEvery is the time between two requests, each on a connection of its own.
 var visitEvery = flag.Duration("every", 40*time.Millisecond, "`time` between two requests to a control plane")
 
-// visitor is a client of the workload cluster's API server that tries nothing twice: requests at a steady pace, and watches that are
-// held, and begun again when they end.
+// trafficClient sends requests to an API server at a fixed rate, each on a new connection and
+// without retries. It also keeps watches open, and reopens them when they end.
 type visitor struct {
 	t      testing.TB
 	url    string
@@ -44,21 +43,21 @@ type visitor struct {
 
 	mu       sync.Mutex
 	sent     int
-	answered []time.Time    // when requests were begun that got a good answer
-	members  map[string]int // answers by who gave them
-	watched  map[string]int // watches by who they are with
+	answered []time.Time    // start times of successful requests
+	members  map[string]int // response count by Machine
+	watched  map[string]int // open watches by Machine
 	failures []failure
-	excused  time.Time      // what was begun before may be lost
-	ends     map[string]int // watches that ended, by how
+	excused  time.Time      // requests started before this time may fail
+	ends     map[string]int // finished watches by outcome: "cut" or "ended"
 }
 
-// failure is a request that got no good answer, or a watch that couldn't be begun.
+// failure is a failed request or a watch that could not be opened.
 type failure struct {
 	at  time.Time
 	why string
 }
 
-// startVisitor begins to visit a server, until leave.
+// startTrafficClient sends traffic to url until stop is called or the test ends.
 func startVisitor(t testing.TB, url string, client *tls.Config) *visitor {
 	ctx, cancel := context.WithCancel(context.Background())
 	v := &visitor{t: t, url: url, client: client, cancel: cancel, members: map[string]int{}, watched: map[string]int{}, ends: map[string]int{}}
@@ -70,13 +69,14 @@ func startVisitor(t testing.TB, url string, client *tls.Config) *visitor {
 	return v
 }
 
-// leave waits for the answers that are out.
+// stop stops sending and waits for requests in flight.
 func (v *visitor) leave() {
 	v.cancel()
 	v.all.Wait()
 }
 
-// pace begins requests evenly: a slow answer delays no other request, and one that is late is begun all the same.
+// requestLoop starts requests on a fixed schedule. Slow responses do not delay it, and it catches
+// up if it falls behind.
 func (v *visitor) pace(ctx context.Context) {
 	paths := []string{"/readyz", "/api"}
 	next := time.Now()
@@ -110,7 +110,7 @@ func (v *visitor) ask(ctx context.Context, path string) {
 	v.members[who]++
 }
 
-// hold watches Nodes, again and again.
+// watchLoop keeps a watch on Nodes open until ctx is done.
 func (v *visitor) hold(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -120,7 +120,7 @@ func (v *visitor) hold(ctx context.Context) {
 		}
 		v.mu.Lock()
 		if member == "" {
-			v.failures = append(v.failures, failure{began, "beginning a watch: " + end})
+			v.failures = append(v.failures, failure{began, "opening a watch: " + end})
 		} else {
 			v.ends[end]++
 		}
@@ -128,14 +128,15 @@ func (v *visitor) hold(ctx context.Context) {
 		if member != "" {
 			continue
 		}
-		select { // what refuses isn't asked without a pause
+		select { // Back off after a failure.
 		case <-ctx.Done():
 		case <-time.After(*visitEvery):
 		}
 	}
 }
 
-// watch returns how it ended, and who it was with; "" if it didn't begin.
+// watch runs one watch and returns the Machine that served it and how it ended. If the watch cannot
+// be opened, it returns "" and the error text.
 func (v *visitor) watch(ctx context.Context) (member, end string) {
 	transport := &http.Transport{TLSClientConfig: v.client, DisableKeepAlives: true, ResponseHeaderTimeout: visitPatience, TLSHandshakeTimeout: visitPatience}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, v.url+"/api/v1/nodes?watch=true", nil)
@@ -165,17 +166,16 @@ func (v *visitor) watches(member string, more int) {
 	v.watched[member] += more
 }
 
-// lost is what became of the visits to a control plane.
+// trafficStats summarizes a client's requests.
 type lost struct {
-	sent, failed int // requests; failed ones with watches that couldn't be begun
-	// longest is the longest time in which no request was begun that got a good answer.
+	sent, failed int // failed includes watches that could not be opened
+	// longest is the longest gap between the starts of two successful requests.
 	longest time.Duration
 }
 
-// worth is how long as many requests are sent as were lost.
+// lostTime returns the number of failed requests multiplied by the request interval.
 func (l lost) worth() time.Duration { return time.Duration(l.failed) * *visitEvery }
 
-// lost is what became of the visits so far.
 func (v *visitor) lost() lost {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -189,14 +189,15 @@ func (v *visitor) lost() lost {
 	return l
 }
 
-// excuse has it count for nothing what is lost of what has been begun.
+// ignoreFailuresSoFar allows all requests started before now to fail.
 func (v *visitor) excuse() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.excused = time.Now()
 }
 
-// unexcused is how many requests and watches have failed that nothing excuses.
+// unexpectedFailures counts the failed requests and watches started after the last call to
+// ignoreFailuresSoFar.
 func (v *visitor) unexcused() (n int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -208,22 +209,22 @@ func (v *visitor) unexcused() (n int) {
 	return n
 }
 
-// failed is how many requests and watches have failed so far.
+// failed returns the total number of failed requests and watches.
 func (v *visitor) failed() int { return v.lost().failed }
 
-// more waits until that many more requests have been answered, well or not.
+// waitForRequests waits until the given number of additional requests have succeeded or failed.
 func (v *visitor) more(requests int) {
 	v.t.Helper()
 	until := v.lost().sent + requests
-	poll.Eventually(v.t, time.Duration(requests)**visitEvery+soon, fmt.Sprintf("%d more visits", requests), func(context.Context) error {
+	poll.Eventually(v.t, time.Duration(requests)**visitEvery+soon, fmt.Sprintf("%d more requests", requests), func(context.Context) error {
 		if sent := v.lost().sent; sent < until {
-			return fmt.Errorf("there were %d", sent-until+requests)
+			return fmt.Errorf("got %d", sent-until+requests)
 		}
 		return nil
 	})
 }
 
-// watchedMember is a Machine that a watch is held with.
+// watchedMachine waits for an open watch and returns the Machine that serves it.
 func (v *visitor) watchedMember() string {
 	v.t.Helper()
 	with := ""
@@ -236,26 +237,25 @@ func (v *visitor) watchedMember() string {
 				return nil
 			}
 		}
-		return errors.New("none is held")
+		return errors.New("no watch is open")
 	})
 	return with
 }
 
-// ended is how many watches ended in a way.
+// ended returns the number of watches that finished with the given outcome.
 func (v *visitor) ended(how string) int {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.ends[how]
 }
 
-// of is how many answers a Machine gave.
 func (v *visitor) of(machine string) int {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.members[machine]
 }
 
-// String tells of the visits so far: outages, who answered, what became of the watches.
+// String summarizes the outages, finished watches and responses per Machine.
 func (v *visitor) String() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -273,7 +273,7 @@ func (v *visitor) String() string {
 		i = last + 1
 	}
 	for _, m := range slices.Sorted(maps.Keys(v.members)) {
-		fmt.Fprintf(b, "\n  %d answers of %s", v.members[m], m)
+		fmt.Fprintf(b, "\n  %d responses from %s", v.members[m], m)
 	}
 	return b.String()
 }

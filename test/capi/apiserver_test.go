@@ -19,25 +19,25 @@ import (
 	"sync"
 )
 
-// memberHeader names, in each answer, the Machine whose front gave it.
+// machineHeader is the response header that names the Machine that served the request.
 const memberHeader = "X-Member"
 
-// front is the API server of one Machine, as clients meet it: at the Machine's address, with the cluster's certificate. What it is asked
-// goes to the in-memory API server, which all Machines of the cluster share.
+// fakeAPIServer listens on one Machine's address and forwards requests to the in-memory API server,
+// which all Machines of the cluster share.
 type front struct {
 	address netip.AddrPort
 	server  *http.Server
-	// silence is held while it hangs.
+	// ioGate is write-locked while the server hangs, which blocks all reads and writes.
 	silence sync.RWMutex
 
 	mu       sync.Mutex
 	listener net.Listener
 	hangs    bool
 	crashed  bool
-	conns    map[*frontConn]bool // open ones, forwarded ports among them, which its server knows nothing of
+	conns    map[*frontConn]bool // open connections, including hijacked ones that http.Server does not track
 }
 
-// startFront serves a Machine's API server at an address. backend is where the in-memory one listens; cert has that address.
+// startFakeAPIServer listens on address and forwards to backend. cert must be valid for address.
 func startFront(machine string, address, backend netip.AddrPort, cert tls.Certificate) (*front, error) {
 	f := &front{address: address, conns: map[*frontConn]bool{}}
 	l, err := net.Listen("tcp", address.String())
@@ -47,14 +47,15 @@ func startFront(machine string, address, backend netip.AddrPort, cert tls.Certif
 	f.listener = l
 	forward := &httputil.ReverseProxy{
 		Rewrite:       func(r *httputil.ProxyRequest) { toBackend(r, backend.String()) },
-		FlushInterval: -1, // watches
-		// A port-forward is an upgrade, which HTTP/2 doesn't know. The backend's certificate has none of the names that it is reached by.
+		FlushInterval: -1, // Flush watch events immediately.
+		// Port forwarding needs a connection upgrade, which HTTP/2 lacks. The backend's certificate
+		// does not cover the address used here.
 		Transport: &http.Transport{Protocols: http1(), TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 		ErrorLog:  log.New(io.Discard, "", 0),
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", forward)
-	for _, probe := range []string{"/livez", "/readyz"} { // the in-memory one has neither
+	for _, probe := range []string{"/livez", "/readyz"} { // The in-memory API server has no health endpoints.
 		mux.HandleFunc(probe, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
 	}
 	f.server = &http.Server{
@@ -64,9 +65,9 @@ func startFront(machine string, address, backend netip.AddrPort, cert tls.Certif
 		}),
 		Protocols: http1(),
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}},
-		ErrorLog:  log.New(io.Discard, "", 0), // health checks that end in the handshake
+		ErrorLog:  log.New(io.Discard, "", 0), // Health checks cause TLS handshake errors.
 	}
-	go func() { _ = f.server.ServeTLS(frontListener{l, f}, "", "") }() // it ends with the listener
+	go func() { _ = f.server.ServeTLS(frontListener{l, f}, "", "") }() // Returns when the listener closes.
 	return f, nil
 }
 
@@ -76,26 +77,26 @@ func http1() *http.Protocols {
 	return p
 }
 
-// toBackend has a request go to the in-memory API server, which tells its clusters apart by the port in the Host header.
+// toBackend directs a request to the in-memory API server, which identifies the cluster by the port
+// in the Host header.
 func toBackend(r *httputil.ProxyRequest, backend string) {
 	r.SetURL(&url.URL{Scheme: "https", Host: backend})
 	r.Out.Host = backend
-	// Its watch knows nothing of sendInitialEvents, and would leave out what is older than the version: a client that watches again would
-	// believe that nothing is there.
+	// The in-memory server ignores sendInitialEvents and omits objects older than resourceVersion, so
+	// a reconnecting client would see an empty cluster.
 	if q := r.Out.URL.Query(); q.Get("sendInitialEvents") == "true" {
 		q.Del("resourceVersion")
 		r.Out.URL.RawQuery = q.Encode()
 	}
 }
 
-// open are its connections.
 func (f *front) open() []*frontConn {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Collect(maps.Keys(f.conns))
 }
 
-// crash ends it: its connections are cut, and further ones refused. What it was asked while it hung is never answered.
+// crash closes the listener and all connections. Requests received during a hang get no response.
 func (f *front) crash() {
 	_ = f.listener.Close()
 	f.mu.Lock()
@@ -104,11 +105,11 @@ func (f *front) crash() {
 	for _, c := range f.open() {
 		_ = c.Close()
 	}
-	f.resume() // whoever waits finds its connection closed
+	f.resume() // Blocked reads and writes now see a closed connection.
 	_ = f.server.Close()
 }
 
-// hang has it take connections, and answer nothing on any, until resume.
+// hang makes the server accept connections but not respond until resume is called.
 func (f *front) hang() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -127,7 +128,7 @@ func (f *front) resume() {
 	}
 }
 
-// frontListener takes connections for a front.
+// trackingListener registers accepted connections with a fakeAPIServer.
 type frontListener struct {
 	net.Listener
 	front *front
@@ -148,7 +149,7 @@ func (l frontListener) Accept() (net.Conn, error) {
 	return f, nil
 }
 
-// frontConn is a connection to a front, which passes nothing on while that hangs.
+// gatedConn is a connection that blocks while its fakeAPIServer hangs.
 type frontConn struct {
 	net.Conn
 	front *front
@@ -174,7 +175,7 @@ func (c *frontConn) Close() error {
 	return c.Conn.Close()
 }
 
-// visit makes one request on a connection of its own, and returns who answered.
+// sendRequest sends one request on a new connection and returns the Machine that responded.
 func visit(ctx context.Context, client *tls.Config, target string) (member string, err error) {
 	transport := &http.Transport{TLSClientConfig: client, DisableKeepAlives: true}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
@@ -187,10 +188,10 @@ func visit(ctx context.Context, client *tls.Config, target string) (member strin
 	}
 	defer res.Body.Close()
 	if _, err := io.Copy(io.Discard, res.Body); err != nil {
-		return "", fmt.Errorf("reading the answer of %s: %w", res.Header.Get(memberHeader), err)
+		return "", fmt.Errorf("reading the response from %s: %w", res.Header.Get(memberHeader), err)
 	}
 	if res.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s answered %s", res.Header.Get(memberHeader), res.Status)
+		return "", fmt.Errorf("%s returned %s", res.Header.Get(memberHeader), res.Status)
 	}
 	return res.Header.Get(memberHeader), nil
 }
