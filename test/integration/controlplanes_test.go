@@ -27,7 +27,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// kubeconfigOf is the Secret with a Cluster's kubeconfig.
+// kubeconfigSecret returns the kubeconfig Secret of a Cluster.
 func (h *hub) kubeconfigOf(cluster string, kubeconfig []byte) *corev1.Secret {
 	return &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: cluster + "-kubeconfig", Labels: map[string]string{clusterv1.ClusterNameLabel: cluster}},
@@ -35,7 +35,7 @@ func (h *hub) kubeconfigOf(cluster string, kubeconfig []byte) *corev1.Secret {
 	}
 }
 
-// owned is as Cluster API leaves what a Cluster refers to.
+// ownedBy returns the metadata that Cluster API sets on objects that a Cluster references.
 func owned(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Namespace: by.GetNamespace(), Name: name, Labels: map[string]string{clusterv1.ClusterNameLabel: by.GetName()},
@@ -43,7 +43,7 @@ func owned(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
 	}
 }
 
-// external creates a Cluster with an ExternalControlPlane.
+// createExternalCluster creates a Cluster with an ExternalControlPlane.
 func (h *hub) external(name string) (*unstructured.Unstructured, *controlplanev1.ExternalControlPlane) {
 	h.t.Helper()
 	c := h.newCluster(name, nil)
@@ -57,7 +57,8 @@ func (h *hub) external(name string) (*unstructured.Unstructured, *controlplanev1
 	return c, x
 }
 
-// is waits for a condition of an ExternalControlPlane's present generation, which Cluster API finds initialized or not.
+// waitForControlPlane waits until x has the given condition for its current generation and the
+// given value of controlPlaneInitialized.
 func (h *hub) is(x *controlplanev1.ExternalControlPlane, want string, initialized bool) {
 	h.t.Helper()
 	poll.Eventually(h.t, 2*soon, fmt.Sprintf("ExternalControlPlane %s: %s", x.Name, want), func(ctx ctx) error {
@@ -67,20 +68,21 @@ func (h *hub) is(x *controlplanev1.ExternalControlPlane, want string, initialize
 		}
 		for _, c := range x.Status.Conditions {
 			if c.ObservedGeneration != x.Generation {
-				return fmt.Errorf("%s speaks of generation %d, not %d", c.Type, c.ObservedGeneration, x.Generation)
+				return fmt.Errorf("condition %s has observedGeneration %d, want %d", c.Type, c.ObservedGeneration, x.Generation)
 			}
 		}
 		if got, _, err := unstructured.NestedBool(u.Object, "status", "initialization", "controlPlaneInitialized"); err != nil || got != initialized {
 			return fmt.Errorf("initialized: %t, %v", got, err)
 		}
 		if is, _, err := unstructured.NestedBool(u.Object, "status", "externalManagedControlPlane"); err != nil || !is {
-			return fmt.Errorf("managed elsewhere: %t, %v", is, err)
+			return fmt.Errorf("externalManagedControlPlane = %t, want true (error: %v)", is, err)
 		}
 		return condition(x.Status.Conditions, want)
 	})
 }
 
-// Control planes that somebody else runs, one a real API server that is frozen, stopped, started and exchanged for another.
+// TestExternalControlPlanes checks the status of an ExternalControlPlane while its API server is
+// suspended, stopped, restarted and replaced.
 func TestExternalControlPlanes(t *testing.T) {
 	t.Parallel()
 	h := newHub(t)
@@ -93,7 +95,7 @@ func TestExternalControlPlanes(t *testing.T) {
 	toHub, err := os.ReadFile(h.Kubeconfig())
 	kubetest.Must(t, err)
 
-	// Ten that take connections and say nothing: nobody else waits for them.
+	// Ten control planes accept connections but never respond. They must not delay the others.
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	kubetest.Must(t, err)
 	t.Cleanup(func() { _ = frozen.Close() })
@@ -114,11 +116,12 @@ func TestExternalControlPlanes(t *testing.T) {
 	h.Create(h.t, secret)
 	h.is(x, "Available=True", true)
 	if !strings.HasPrefix(x.Status.Version, "v1.") || x.Status.ClusterUID == "" {
-		t.Errorf("the status is %+v", x.Status)
+		t.Errorf("unexpected status: %+v", x.Status)
 	}
 	h.is(hanging[9], "Available=False/Unreachable", false)
 
-	// As Cluster API surfaces its endpoint then; what mirrors it is the control plane's.
+	// Copy the endpoint to the Cluster, as Cluster API would. The control plane must own the
+	// generated ClusterEndpoint.
 	h.change(c, func(o client.Object) {
 		at := map[string]any{"host": "mine.example.com", "port": int64(6443)}
 		if err := unstructured.SetNestedMap(o.(*unstructured.Unstructured).Object, at, "spec", "controlPlaneEndpoint"); err != nil {
@@ -128,10 +131,10 @@ func TestExternalControlPlanes(t *testing.T) {
 	mirror := h.newEndpoint("mine", "mine", "", 0)
 	h.surfaced(mirror, "True/Surfaced")
 	if o := mirror.OwnerReferences; mirror.Spec.Host != "mine.example.com" || len(o) != 1 || o[0].UID != x.UID {
-		t.Errorf("the generated ClusterEndpoint is %+v", mirror)
+		t.Errorf("unexpected generated ClusterEndpoint: %+v", mirror)
 	}
 
-	// Frozen, stopped and started: it is initialized all the while, and says what is so now.
+	// Available follows the state of the API server, but the control plane stays initialized.
 	says := func(want string) {
 		t.Helper()
 		kubetest.Wait(h.t, h.API, x, want, func(x *controlplanev1.ExternalControlPlane) error {
@@ -143,25 +146,25 @@ func TestExternalControlPlanes(t *testing.T) {
 	}
 	kubetest.Must(t, outside.APIServer().Pause())
 	h.is(x, "Available=False/Unreachable", true)
-	says("doesn't answer")
+	says("did not respond within")
 	kubetest.Must(t, outside.StopAPIServer(t.Context()))
 	says("refuses connections")
 	kubetest.Must(t, outside.StartAPIServer(t.Context()))
 	h.is(x, "Available=True", true)
 
-	// Another cluster's kubeconfig, until somebody says that it is meant.
+	// A kubeconfig for a different cluster is rejected until spec.clusterUID confirms it.
 	first := x.Status.ClusterUID
 	h.change(secret, func(o client.Object) { o.(*corev1.Secret).Data["value"] = toHub })
 	h.is(x, "Available=False/OtherCluster", true)
 	if x.Status.ClusterUID != first {
-		t.Errorf("it is taken for %s", x.Status.ClusterUID)
+		t.Errorf("status.clusterUID changed to %s", x.Status.ClusterUID)
 	}
 	system := &corev1.Namespace{}
 	kubetest.Must(t, h.API.Get(t.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
 	h.change(x, func(o client.Object) { o.(*controlplanev1.ExternalControlPlane).Spec.ClusterUID = string(system.UID) })
 	h.is(x, "Available=True", true)
 
-	// A paused Cluster's is left alone; that of a Cluster which is deleted goes with it, and nobody holds it up.
+	// Pausing the Cluster pauses the control plane. No finalizer blocks the control plane's deletion.
 	h.change(c, func(o client.Object) {
 		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, true, "spec", "paused"); err != nil {
 			t.Error(err)
@@ -183,7 +186,8 @@ func TestExternalControlPlanes(t *testing.T) {
 	h.controlPlaneRights()
 }
 
-// unmanaged: infrastructure that nobody manages is provisioned when its Cluster has an endpoint, wherever that comes from.
+// testUnmanagedCluster checks that an UnmanagedCluster is provisioned once its Cluster has an
+// endpoint.
 func (h *hub) unmanaged() {
 	h.t.Helper()
 	c := h.newCluster("unmanaged", nil)
@@ -202,7 +206,7 @@ func (h *hub) unmanaged() {
 	})
 }
 
-// examples are taken by the kinds of Cluster API, too, as they stand.
+// testExampleManifests validates the example manifests against the Cluster API CRDs.
 func (h *hub) examples() {
 	h.t.Helper()
 	h.Create(h.t, kubetest.ClusterAPICRD(h.t, "clusterclasses"))
@@ -213,14 +217,15 @@ func (h *hub) examples() {
 		for part := range strings.SplitSeq(string(text), "\n---\n") {
 			u := &unstructured.Unstructured{}
 			kubetest.Must(h.t, yaml.Unmarshal([]byte(part), &u.Object))
-			poll.Eventually(h.t, soon, file+": "+u.GetKind()+" to be taken", func(ctx ctx) error {
+			poll.Eventually(h.t, soon, file+": "+u.GetKind()+" to be accepted", func(ctx ctx) error {
 				return h.API.Create(ctx, u.DeepCopy(), client.DryRunAll, client.FieldValidation(metav1.FieldValidationStrict))
 			})
 		}
 	}
 }
 
-// controlPlaneRights: the manager was denied no write, and used each right to write that its role for control planes gives.
+// checkControlPlaneRBAC checks that no write of the manager was denied and that it used every patch
+// permission in its control plane role.
 func (h *hub) controlPlaneRights() {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
@@ -229,7 +234,7 @@ func (h *hub) controlPlaneRights() {
 	for _, w := range all {
 		if strings.HasSuffix(w.User, ":fairlead-manager") {
 			if w.StatusCode == http.StatusForbidden {
-				h.t.Errorf("the manager may not %s %s %s", w.Verb, w.Resource, w.Name)
+				h.t.Errorf("the manager was denied permission to %s %s %s", w.Verb, w.Resource, w.Name)
 			}
 			used[w.Verb+" "+w.Resource] = true
 		}
@@ -239,7 +244,7 @@ func (h *hub) controlPlaneRights() {
 	for _, rule := range role.Rules {
 		for _, verb := range rule.Verbs {
 			if what := verb + " " + rule.Resources[0]; verb == "patch" && !used[what] {
-				h.t.Errorf("the manager may %s, and never does", what)
+				h.t.Errorf("the manager never used its permission to %s", what)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// hosted is a Cluster whose control plane runs as Pods behind a Service, which its ClusterEndpoint refers to.
+// hostedCluster is a Cluster whose ClusterEndpoint refers to the Service of a hosted control plane.
 type hosted struct {
 	*hub
 	cluster  *unstructured.Unstructured
@@ -22,7 +22,7 @@ type hosted struct {
 	service  *corev1.Service
 }
 
-// newHosted makes one, whose Service has two ports and a type.
+// createHostedCluster creates a hostedCluster with a two-port Service of the given type.
 func (h *hub) newHosted(name string, kind corev1.ServiceType) *hosted {
 	h.t.Helper()
 	port := intstr.FromString("api")
@@ -35,7 +35,7 @@ func (h *hub) newHosted(name string, kind corev1.ServiceType) *hosted {
 	return out
 }
 
-// moves has whoever implements load balancers give the Service another address.
+// setIngressIP sets the load balancer address in the Service's status.
 func (o *hosted) moves(address string) {
 	o.t.Helper()
 	poll.Eventually(o.t, soon, "Service "+o.service.Name+" to be at "+address, func(ctx ctx) error {
@@ -47,24 +47,25 @@ func (o *hosted) moves(address string) {
 	})
 }
 
-// inUse has a kubeconfig made of the Cluster's endpoint.
+// createKubeconfig creates the Cluster's kubeconfig Secret, which marks the endpoint as in use.
 func (o *hosted) inUse() {
 	o.t.Helper()
 	o.Create(o.t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: o.name, Name: o.cluster.GetName() + "-kubeconfig"}})
 }
 
-// says waits for the condition Surfaced, whose message has texts.
+// expectSurfaced waits for the Surfaced condition and checks that its message contains all texts.
 func (o *hosted) says(want string, texts ...string) {
 	o.t.Helper()
 	message := o.surfaced(o.endpoint, want)
 	for _, text := range texts {
 		if !strings.Contains(message, text) {
-			o.t.Errorf("%s: %q doesn't say %q", want, message, text)
+			o.t.Errorf("%s: message %q does not contain %q", want, message, text)
 		}
 	}
 }
 
-// servicesUnread makes one in a hub whose manager may not read its Service.
+// createForbiddenHostedCluster revokes the manager's permission to get Services, creates a
+// hostedCluster and waits for the Forbidden reason.
 func (h *hub) servicesUnread() *hosted {
 	h.t.Helper()
 	h.change(&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-manager"}}, func(o client.Object) {
@@ -79,8 +80,8 @@ func (h *hub) servicesUnread() *hosted {
 	return out
 }
 
-// follows tells the rest, once the manager may read it: what the Service says reaches the Cluster as what somebody writes into a
-// ClusterEndpoint does. It returns how often each Cluster was to be written.
+// testServiceEndpoint checks that the Service's address becomes the Cluster's endpoint once the
+// manager can read the Service. It returns the expected number of writes to each Cluster.
 func (o *hosted) follows() map[string]int {
 	o.t.Helper()
 	o.says("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
@@ -89,12 +90,12 @@ func (o *hosted) follows() map[string]int {
 	o.says("True/"+clusterv1.ReasonSurfaced, "192.0.2.200:6443", "Service hosted-api")
 	o.shows(o.cluster, "192.0.2.200:6443")
 	if s := o.endpoint.Status; s.Host != "192.0.2.200" || s.Port != 6443 {
-		o.t.Errorf("its status is %+v", s)
+		o.t.Errorf("unexpected status: %+v", s)
 	}
 	return map[string]int{"hosted": 1}
 }
 
-// hostedHere: where the hub is elsewhere, the agent follows Services likewise.
+// testHostedControlPlane checks that the agent resolves spec.serviceRef when the hub is remote.
 func (m *managed) hostedHere() {
 	m.t.Helper()
 	o := m.newHosted("hosted", corev1.ServiceTypeLoadBalancer)

@@ -38,27 +38,28 @@ func (h *hub) newEndpoint(name, cluster, host string, port int32) *clusterv1.Clu
 	}
 }
 
-// shows waits until a Cluster's endpoint is host:port.
+// waitForEndpoint waits until spec.controlPlaneEndpoint of c equals want ("host:port").
 func (h *hub) shows(c *unstructured.Unstructured, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, c, "endpoint "+want, func(c *unstructured.Unstructured) error {
 		host, _, _ := unstructured.NestedString(c.Object, "spec", "controlPlaneEndpoint", "host")
 		port, _, _ := unstructured.NestedInt64(c.Object, "spec", "controlPlaneEndpoint", "port")
 		if got := fmt.Sprintf("%s:%d", host, port); got != want {
-			return fmt.Errorf("it has %s", got)
+			return fmt.Errorf("got %s", got)
 		}
 		return nil
 	})
 }
 
-// surfaced waits for the condition Surfaced of a ClusterEndpoint's present generation, as status/reason, and returns its message.
+// waitForSurfaced waits until the Surfaced condition of the current generation matches want
+// ("Status/Reason") and returns its message.
 func (h *hub) surfaced(e *clusterv1.ClusterEndpoint, want string) string {
 	h.t.Helper()
 	message := ""
 	kubetest.Wait(h.t, h.API, e, "Surfaced="+want, func(e *clusterv1.ClusterEndpoint) error {
 		c := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 		if c != nil && c.ObservedGeneration != e.Generation {
-			return fmt.Errorf("it speaks of generation %d, not %d", c.ObservedGeneration, e.Generation)
+			return fmt.Errorf("observedGeneration = %d, want %d", c.ObservedGeneration, e.Generation)
 		}
 		if c != nil {
 			message = c.Message
@@ -68,7 +69,8 @@ func (h *hub) surfaced(e *clusterv1.ClusterEndpoint, want string) string {
 	return message
 }
 
-// ClusterEndpoints surface on Clusters of Cluster API's own kind, by the rules of the proposal for flexible managed endpoints.
+// TestClusterEndpoints checks that ClusterEndpoints are copied to Clusters as specified by the
+// Cluster API proposal for flexible managed endpoints.
 func TestClusterEndpoints(t *testing.T) {
 	t.Parallel()
 	h := newHub(t)
@@ -76,7 +78,7 @@ func TestClusterEndpoints(t *testing.T) {
 	h.Create(h.t, kubetest.Namespace(h.name))
 	stop := h.manager(app.LeaderElection{})
 
-	// A hub without Cluster API says so; when that comes, the endpoint surfaces by itself.
+	// The manager starts without the Cluster CRD and must pick it up once it is installed.
 	early := h.newEndpoint("from-foo", "scenario-1", "my-cluster-1234567890.region.elb.amazonaws.com", 1234)
 	h.Create(h.t, early)
 	h.surfaced(early, "False/ClusterNotFound")
@@ -91,13 +93,13 @@ func TestClusterEndpoints(t *testing.T) {
 	})
 	h.shows(first, "my-cluster-1234567890.region.elb.amazonaws.com:1234")
 
-	// "If there is the spec.ControlPlaneEndpoint on the Cluster object but not a corresponding ClusterEndpoint CR, the CR must be created."
+	// A Cluster that has an endpoint but no ClusterEndpoint gets a generated one.
 	legacy := h.newCluster("legacy", map[string]any{"host": "10.40.85.102", "port": int64(1234)})
 	h.Create(h.t, legacy)
 	mirror := h.newEndpoint("legacy", "legacy", "", 0)
 	h.surfaced(mirror, "True/Surfaced")
 	if o := mirror.OwnerReferences; mirror.Spec.Host != "10.40.85.102" || len(o) != 1 || o[0].UID != legacy.GetUID() || mirror.Labels[clusterv1.ClusterNameLabel] != "legacy" {
-		t.Errorf("the generated ClusterEndpoint is %+v", mirror)
+		t.Errorf("unexpected generated ClusterEndpoint: %+v", mirror)
 	}
 	h.change(legacy, func(o client.Object) {
 		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, "10.40.85.103", "spec", "controlPlaneEndpoint", "host"); err != nil {
@@ -111,8 +113,9 @@ func TestClusterEndpoints(t *testing.T) {
 		return nil
 	})
 
-	// "If both are present, the value from the ClusterEndpoint CRD must take precedence", and the generated one goes.
-	// Whether it is in use can't be told without a right that only a hub of Cluster API gets: it counts as in use until then.
+	// A user's ClusterEndpoint takes precedence and replaces the generated one. Until the Cluster API
+	// roles are installed, the manager cannot check for a kubeconfig and assumes that the old
+	// endpoint is in use.
 	own := h.newEndpoint("own", "legacy", "api.example.com", 6443)
 	h.Create(h.t, own)
 	h.surfaced(own, "False/EndpointConflict")
@@ -123,13 +126,13 @@ func TestClusterEndpoints(t *testing.T) {
 	h.surfaced(own, "True/Surfaced")
 	h.WaitDeleted(h.t, mirror)
 
-	// Once a kubeconfig was made from it, another one is written only if somebody says that it is meant.
+	// Once a kubeconfig exists, changing the endpoint requires the accept-endpoint annotation.
 	h.Create(h.t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "legacy-kubeconfig"}})
 	h.change(own, func(o client.Object) { o.(*clusterv1.ClusterEndpoint).Spec.Host = "other.example.com" })
 	message := h.surfaced(own, "False/EndpointConflict")
 	for _, both := range []string{"api.example.com:6443", "other.example.com:6443"} {
 		if !strings.Contains(message, both) {
-			t.Errorf("%q doesn't name %s", message, both)
+			t.Errorf("message %q does not contain %s", message, both)
 		}
 	}
 	h.shows(legacy, "api.example.com:6443")
@@ -139,7 +142,8 @@ func TestClusterEndpoints(t *testing.T) {
 	h.shows(legacy, "other.example.com:6443")
 	h.surfaced(own, "True/Surfaced")
 
-	// A Cluster that is deleted and made again before its mirror is collected as garbage inherits no endpoint of it.
+	// A recreated Cluster must not inherit the endpoint from a generated ClusterEndpoint that has not
+	// been garbage collected yet.
 	again := h.newCluster("again", map[string]any{"host": "dead.example.com", "port": int64(6443)})
 	h.Create(h.t, again)
 	dead := h.newEndpoint("again", "again", "", 0)
@@ -153,7 +157,8 @@ func TestClusterEndpoints(t *testing.T) {
 	h.WaitDeleted(h.t, dead)
 	h.shows(again, ":0")
 
-	// Of several the primary, when somebody has said which; and nothing at all while the Cluster is paused.
+	// A paused Cluster is not updated. If it has several ClusterEndpoints, one must be marked as
+	// primary.
 	paused := h.newCluster("paused", nil)
 	paused.SetAnnotations(map[string]string{"cluster.x-k8s.io/paused": ""})
 	a, b := h.newEndpoint("a", "paused", "a.example.com", 6443), h.newEndpoint("b", "paused", "b.example.com", 6443)
@@ -179,13 +184,13 @@ func TestClusterEndpoints(t *testing.T) {
 	h.endpointRights(patches)
 }
 
-// infraClustersAreTold has an InfraCluster of each kind that must be told, whose own endpoint is switched off, and returns the
-// names of their Clusters.
+// testInfraClusterSync checks that the endpoint is copied to every InfraCluster kind that needs it.
+// It returns the names of the Clusters that it created.
 func (h *hub) infraClustersAreTold() map[string]bool {
 	h.t.Helper()
 	names := map[string]bool{}
 	for _, push := range rules.Pushes() {
-		if push.Policy != rules.Tell || push.Kind == "AWSCluster" { // which endpointMistakes had told
+		if push.Policy != rules.Tell || push.Kind == "AWSCluster" { // testEndpointMisconfiguration covers AWSCluster
 			continue
 		}
 		name := strings.ToLower(push.Kind)
@@ -207,15 +212,16 @@ func (h *hub) infraClustersAreTold() map[string]bool {
 		h.Create(h.t, cluster, e)
 		h.shows(cluster, name+".example.com:6443")
 		h.shows(infra, name+".example.com:6443")
-		kubetest.Wait(h.t, h.API, e, "its InfraCluster told", func(e *clusterv1.ClusterEndpoint) error {
+		kubetest.Wait(h.t, h.API, e, "InfraCluster synced", func(e *clusterv1.ClusterEndpoint) error {
 			return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold+"=True")
 		})
 	}
 	return names
 }
 
-// endpointRights: the manager was denied nothing, used each right to write that its roles for Cluster API give, and patched
-// each Cluster as often as its endpoint was to change.
+// checkEndpointRBAC checks that no write of the manager was denied, that it used every write
+// permission in its Cluster API roles, and that it patched each Cluster the expected number of
+// times.
 func (h *hub) endpointRights(patches map[string]int) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
@@ -226,7 +232,7 @@ func (h *hub) endpointRights(patches map[string]int) {
 			continue
 		}
 		if w.StatusCode == http.StatusForbidden {
-			h.t.Errorf("the manager may not %s %s %s", w.Verb, w.Resource, w.Name)
+			h.t.Errorf("the manager was denied permission to %s %s %s", w.Verb, w.Resource, w.Name)
 		}
 		used[w.Verb+" "+w.Resource] = true
 		if w.Resource == "clusters" && w.StatusCode == http.StatusOK {
@@ -235,7 +241,7 @@ func (h *hub) endpointRights(patches map[string]int) {
 	}
 	for name, n := range patches {
 		if got[name] != n {
-			h.t.Errorf("Cluster %s was written %d times, not %d", name, got[name], n)
+			h.t.Errorf("Cluster %s was written %d times, want %d", name, got[name], n)
 		}
 	}
 	var may []rbacv1.PolicyRule
@@ -248,7 +254,7 @@ func (h *hub) endpointRights(patches map[string]int) {
 		for _, resource := range rule.Resources {
 			for _, verb := range rule.Verbs {
 				if what := verb + " " + resource; verb != "get" && verb != "list" && verb != "watch" && !used[what] {
-					h.t.Errorf("the manager may %s, and never does", what)
+					h.t.Errorf("the manager never used its permission to %s", what)
 				}
 			}
 		}

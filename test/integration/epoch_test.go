@@ -14,8 +14,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// epochs: when a proxy says that the hub has changed, all Tenants are told; an agent's Lease says when it has written all
-// again, and one that doesn't come is given up waiting for.
+// testEpochs checks that every Tenant's hub epoch increases when a proxy reports a hub restore. The
+// agent epoch follows when the agent's Lease confirms a resync, or when the retention period
+// expires.
 func epochs(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.192/30")
@@ -44,33 +45,33 @@ func epochs(h *hub) {
 	held := func(t *v1alpha1.Tenant) error {
 		until, err := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationHeldUntil])
 		if left := time.Until(until); err != nil || left < 23*time.Hour || left > 25*time.Hour {
-			return fmt.Errorf("held until %q", t.Annotations[v1alpha1.AnnotationHeldUntil])
+			return fmt.Errorf("retain-until = %q, want about 24h from now", t.Annotations[v1alpha1.AnnotationHeldUntil])
 		}
 		return nil
 	}
 	p.changed = v1alpha1.ReasonHubRestored
 	p.catchUp()
-	kubetest.Wait(h.t, h.API, tenant, "told", is(42, 0))
-	kubetest.Wait(h.t, h.API, other, "told", is(42, 0))
-	kubetest.Wait(h.t, h.API, tenant, "waited for", held)
-	kubetest.Wait(h.t, h.API, other, "waited for", held)
+	kubetest.Wait(h.t, h.API, tenant, "hub epoch updated", is(42, 0))
+	kubetest.Wait(h.t, h.API, other, "hub epoch updated", is(42, 0))
+	kubetest.Wait(h.t, h.API, tenant, "retention period set", held)
+	kubetest.Wait(h.t, h.API, other, "retention period set", held)
 	late := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name + "-late"}}
 	h.Create(h.t, late)
-	kubetest.Wait(h.t, h.API, late, "told", is(42, 0))
+	kubetest.Wait(h.t, h.API, late, "hub epoch updated", is(42, 0))
 
-	h.change(lease, func(client.Object) { renew("43") }) // a word of another hub
+	h.change(lease, func(client.Object) { renew("43") }) // an epoch that this hub never issued
 	h.change(lease, func(client.Object) { renew("42") })
-	kubetest.Wait(h.t, h.API, tenant, "written again", is(42, 42))
-	kubetest.Wait(h.t, h.API, tenant, "waited for no longer", func(t *v1alpha1.Tenant) error {
+	kubetest.Wait(h.t, h.API, tenant, "resync confirmed", is(42, 42))
+	kubetest.Wait(h.t, h.API, tenant, "retention cleared", func(t *v1alpha1.Tenant) error {
 		if s := t.Annotations[v1alpha1.AnnotationHeldUntil]; s != "" {
-			return fmt.Errorf("held until %s", s)
+			return fmt.Errorf("retain-until = %s, want none", s)
 		}
 		return nil
 	})
 	h.change(other, func(o client.Object) {
 		o.GetAnnotations()[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Format(time.RFC3339)
 	})
-	kubetest.Wait(h.t, h.API, other, "given up waiting for", is(42, 42))
+	kubetest.Wait(h.t, h.API, other, "retention expired", is(42, 42))
 	poll.Eventually(h.t, soon, "an event on the Tenant", func(ctx ctx) error {
 		var list eventsv1.EventList
 		if err := h.API.List(ctx, &list); err != nil {
@@ -81,19 +82,19 @@ func epochs(h *hub) {
 				return nil
 			}
 		}
-		return fmt.Errorf("none of %d", len(list.Items))
+		return fmt.Errorf("no match among %d events", len(list.Items))
 	})
 
-	// It changed once more, to a copy in which the epoch was another.
+	// A second restore increases the epoch again.
 	p.epoch, p.changed = 42, ""
 	p.catchUp()
 	p.changed = v1alpha1.ReasonHubRestored
 	p.catchUp()
-	kubetest.Wait(h.t, h.API, tenant, "told again", is(43, 42))
+	kubetest.Wait(h.t, h.API, tenant, "hub epoch updated again", is(43, 42))
 	p.epoch, p.changed = 43, ""
 	p.catchUp()
 	h.change(lease, func(client.Object) { renew("43") })
-	kubetest.Wait(h.t, h.API, tenant, "written again", is(43, 43))
+	kubetest.Wait(h.t, h.API, tenant, "resync confirmed", is(43, 43))
 	h.Delete(h.t, late)
 	h.Delete(h.t, other)
 }

@@ -19,7 +19,8 @@ func serves(address, loadBalancer string, ports ...string) v1alpha1.ServedAddres
 	return v1alpha1.ServedAddress{Address: address, LoadBalancer: loadBalancer, Ports: ports}
 }
 
-// heldBy: granted to that LoadBalancer of the scenario, with those ports.
+// allocatedTo returns a check that an Address is allocated only to the named LoadBalancer, with the
+// given ports.
 func (h *hub) heldBy(name, ports string) func(*v1alpha1.Address) error {
 	return func(a *v1alpha1.Address) error {
 		if len(a.Spec.Holders) != 1 {
@@ -27,13 +28,14 @@ func (h *hub) heldBy(name, ports string) func(*v1alpha1.Address) error {
 		}
 		have := a.Spec.Holders[0]
 		if a.Spec.Phase != v1alpha1.AddressGranted || have.Namespace != h.name || have.Name != name || fmt.Sprint(have.Ports) != ports {
-			return fmt.Errorf("%s to %v", a.Spec.Phase, have)
+			return fmt.Errorf("got phase %s and holder %v", a.Spec.Phase, have)
 		}
 		return nil
 	}
 }
 
-// says waits for a condition of the scenario's AddressPool, and for what its message names.
+// waitForPoolCondition waits until the scenario's AddressPool has the condition and its message
+// contains all names.
 func (h *hub) says(want string, names ...string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, h.newPool(), want, func(p *v1alpha1.AddressPool) error {
@@ -50,7 +52,8 @@ func (h *hub) says(want string, names ...string) {
 	})
 }
 
-// frozen: while a proxy says that the hub has changed, live or not, nothing is granted or freed.
+// testFrozenPool checks that no address is allocated or released while any proxy, even an
+// unreachable one, reports a hub restore.
 func frozen(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.160/30")
@@ -84,13 +87,13 @@ func frozen(h *hub) {
 	kubetest.Wait(h.t, h.API, h.address(web), "kept", h.heldBy("web", "[TCP/80]"))
 	kubetest.Wait(h.t, h.API, released, "Releasing", isReleasing)
 
-	// It falls silent: the message says what to do.
+	// When the proxy becomes unreachable, the message explains how to recover.
 	one.die()
-	h.says("Degraded=True/HubRestored", one.name, "silent", "spec.fenced", "delete its Proxy")
+	h.says("Degraded=True/HubRestored", one.name, "unreachable", "spec.fenced", "delete the object")
 	two.catchUp()
 	h.waitFor(fresh, "AddressGranted=False/HubChanged")
 	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: one.name}}, func(o client.Object) {
-		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "a person", Reason: "its host is gone"}
+		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
 	})
 	h.waitFor(fresh, "AddressGranted=True")
 	h.WaitDeleted(h.t, web)
@@ -99,7 +102,8 @@ func frozen(h *hub) {
 	h.says("Degraded=False")
 }
 
-// disputed: proxies that contradict each other are named; one that is stale is fenced.
+// testClaimConflict checks that conflicting address claims are reported and that a proxy with an
+// outdated claim is fenced.
 func disputed(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.176/30")
@@ -112,11 +116,12 @@ func disputed(h *hub) {
 	two.catchUp()
 	h.says("Degraded=True/ProxiesDisagree", one.name, two.name, "192.0.2.177", "spec.fenced")
 
-	// Nobody claims it for y any more: x has it, or gets it. Then another comes who served it for y, before the epoch of the others.
+	// Once the claim for y is withdrawn, x gets the address. A proxy from an older epoch that then
+	// claims it for y is fenced.
 	two.serves = nil
 	two.catchUp()
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.177"}}
-	kubetest.Wait(h.t, h.API, address, "the first's", h.heldBy("x", "[TCP/80]"))
+	kubetest.Wait(h.t, h.API, address, "allocated to x", h.heldBy("x", "[TCP/80]"))
 	one.changed, one.serves, one.epoch = "", nil, 1
 	two.changed, two.epoch = "", 1
 	for _, s := range []*standin{one, two, three} {
@@ -131,10 +136,11 @@ func disputed(h *hub) {
 		}
 		return nil
 	})
-	kubetest.Wait(h.t, h.API, address, "the first's", h.heldBy("x", "[TCP/80]"))
+	kubetest.Wait(h.t, h.API, address, "allocated to x", h.heldBy("x", "[TCP/80]"))
 }
 
-// restoring: a person's word keeps the pool from granting and freeing; what is asked for by name is granted.
+// testRestoringPool checks that spec.restoring stops a pool from allocating and releasing
+// addresses, except for allocating explicitly requested ones.
 func restoring(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.184/29")
@@ -159,7 +165,7 @@ func restoring(h *hub) {
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 	ghost := h.stray("192.0.2.188", "ghost")
-	kubetest.Wait(h.t, h.API, ghost, "held", isHeld)
+	kubetest.Wait(h.t, h.API, ghost, "retained", isHeld)
 	h.change(ghost, func(o client.Object) {
 		o.GetAnnotations()[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Format(time.RFC3339)
 	})
@@ -167,7 +173,7 @@ func restoring(h *hub) {
 	h.change(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Restoring = false })
 	h.waitFor(fresh, "AddressGranted=True")
 	if addressOf(fresh) == address.Name || addressOf(fresh) == ghost.Name {
-		h.t.Errorf("granted %s, which was not free", addressOf(fresh))
+		h.t.Errorf("allocated %s, which was not free", addressOf(fresh))
 	}
 	h.WaitDeleted(h.t, address)
 	h.expire(ghost)

@@ -25,22 +25,23 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// soon is how long anything may take on a machine that is busy, a fresh leader's half minute included.
+// waitTimeout allows for a busy machine and for the 30 seconds that a new leader may wait for
+// proxies.
 const soon = 90 * time.Second
 
-// hub is an API server with our kinds and roles, and as many managers as a scenario starts.
+// hub is a scenario's handle on an API server with Fairlead's CRDs and roles.
 type hub struct {
 	*kubetest.Cluster
 	t *testing.T
-	// log of the managers.
+	// log collects the output of the managers.
 	log logText
-	// name of the scenario: of its class, its address pool, its Tenant and the pool of its proxies.
+	// name is the name of the scenario and of its class, address pool, Tenant and proxy pool.
 	name string
 	// proxyLease overrides the Lease timeout of the managers that start later.
 	proxyLease time.Duration
 }
 
-// logText is what the managers said.
+// logBuffer collects log output. It is safe for concurrent use.
 type logText struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -56,56 +57,56 @@ func (l *logText) has(s string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !strings.Contains(l.text.String(), s) {
-		return fmt.Errorf("the log has no %q", s)
+		return fmt.Errorf("log does not contain %q", s)
 	}
 	return nil
 }
 
-// TestScenarios tells each story on one API server, with a manager of its own that has no
-// more rights than the installed ones.
+// TestScenarios runs the scenarios on a shared API server. Each starts its own manager with the
+// production RBAC rules. Scenario names are also used as object names.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
 	whole := newHub(t)
 	ran := 0
 	scenarios := map[string]func(*hub){
-		"granted":    granted,
-		"joined":     joined,
-		"refused":    refused,
-		"silent":     silent,
-		"letgo":      letGo,
-		"waiters":    waiters,
-		"narrowed":   narrowed,
-		"quota":      quota,
-		"held":       held,
-		"classless":  classless,
-		"missing":    missing,
-		"restarted":  restarted,
-		"asked":      asked,
-		"elected":    elected,
-		"suspended":  suspended,
-		"retold":     retold,
-		"tenant":     tenantLife,
-		"taken":      namespaceTaken,
-		"targets":    targets,
-		"overlap":    overlap,
-		"quarantine": quarantine,
-		"kept":       kept,
-		"epochs":     epochs,
-		"machines":   machines,
-		"frozen":     frozen,
-		"takenalong": takenAlong,
-		"disputed":   disputed,
-		"restoring":  restoring,
-		"burst":      burst,
-		"changing":   changing,
-		"away":       away,
-		"byservice":  byService,
-		"nametaken":  nameTaken,
-		"technology": technology,
-		"svcquota":   serviceQuota,
-		"onhosts":    onHosts,
-		"everyway":   everyWay,
-		"sharing":    sharing,
+		"allocation":         granted,
+		"proxy-membership":   joined,
+		"rejected-port":      refused,
+		"unreachable-proxy":  silent,
+		"release-policy":     letGo,
+		"pending-order":      waiters,
+		"range-removal":      narrowed,
+		"quota":              quota,
+		"in-use":             held,
+		"class-defaulting":   classless,
+		"orphaned":           missing,
+		"manager-restart":    restarted,
+		"lease-refresh":      asked,
+		"failover":           elected,
+		"suspended":          suspended,
+		"event-series":       retold,
+		"tenant":             tenantLife,
+		"namespace-conflict": namespaceTaken,
+		"targets":            targets,
+		"overlap":            overlap,
+		"quarantine":         quarantine,
+		"foreign-finalizer":  kept,
+		"epochs":             epochs,
+		"fencing":            machines,
+		"frozen":             frozen,
+		"move":               takenAlong,
+		"claim-conflict":     disputed,
+		"restoring":          restoring,
+		"burst":              burst,
+		"rapid-updates":      changing,
+		"hub-outage":         away,
+		"service-backend":    byService,
+		"service-conflict":   nameTaken,
+		"backend-switch":     technology,
+		"service-quota":      serviceQuota,
+		"host-ports":         onHosts,
+		"dual-stack":         everyWay,
+		"sharing":            sharing,
 	}
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
@@ -120,13 +121,14 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// rightsAreUsed: in all scenarios together, the manager was denied nothing, and used each right to write that a ClusterRole of its gives.
+// checkManagerRBAC calls checkRBAC for the manager.
 func (h *hub) rightsAreUsed(clusterRole string) {
 	h.t.Helper()
 	h.rightsAreUsedBy("manager", clusterRole)
 }
 
-// rightsAreUsedBy is that of a ServiceAccount fairlead-<who>.
+// checkRBAC checks that no write of the ServiceAccount fairlead-<component> was denied and that it
+// used every write permission in clusterRole.
 func (h *hub) rightsAreUsedBy(who, clusterRole string) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
@@ -137,7 +139,7 @@ func (h *hub) rightsAreUsedBy(who, clusterRole string) {
 			continue
 		}
 		if w.StatusCode == http.StatusForbidden {
-			h.t.Errorf("the %s may not %s %s %s", who, w.Verb, w.Resource, w.Name)
+			h.t.Errorf("the %s was denied permission to %s %s %s", who, w.Verb, w.Resource, w.Name)
 		}
 		used[w.Verb+" "+w.Resource] = true
 	}
@@ -151,8 +153,8 @@ func (h *hub) rightsAreUsedBy(who, clusterRole string) {
 					continue
 				}
 				what := verb + " " + resource
-				if !used[what] && (who == "manager" || what != "patch events") { // an event may not come again
-					h.t.Errorf("the %s may %s, and never does", who, what)
+				if !used[what] && (who == "manager" || what != "patch events") { // only repeated events are patched
+					h.t.Errorf("the %s never used its permission to %s", who, what)
 				}
 			}
 		}
@@ -164,11 +166,11 @@ func newHub(t *testing.T) *hub {
 	return &hub{Cluster: kubetest.StartHub(t, testkit.Options{Name: "hub", Audit: true}), t: t}
 }
 
-// manager runs a manager under its own identity until the test ends or stop is called.
+// startManager runs a manager with its ServiceAccount until the test ends or stop is called.
 func (h *hub) manager(election app.LeaderElection) (stop func()) {
 	h.t.Helper()
 	cfg := h.ConfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager")
-	// What a failure shows says more than a person wants to read along.
+	// Keep debug logs for the failure dump, but leave them out of verbose output.
 	log := slog.Handler(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	if testing.Verbose() {
 		log = slog.NewMultiHandler(log, slog.NewTextHandler(os.Stderr, nil))
@@ -181,14 +183,15 @@ func (h *hub) manager(election app.LeaderElection) (stop func()) {
 	})
 }
 
-// condition says why a condition isn't as wanted; a want is Type=Status or Type=Status/Reason.
+// checkCondition returns an error unless a condition matches want, which is "Type=Status" or
+// "Type=Status/Reason".
 func condition(conditions []metav1.Condition, want string) error {
 	kind, rest, _ := strings.Cut(want, "=")
 	status, reason, _ := strings.Cut(rest, "/")
 	return kubetest.CheckCondition(conditions, kind, metav1.ConditionStatus(status), reason)
 }
 
-// waitFor waits for conditions of a LoadBalancer in its present generation.
+// waitFor waits until l has the given conditions for its current generation.
 func (h *hub) waitFor(l *clusterv1.LoadBalancer, wants ...string) *clusterv1.LoadBalancer {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
@@ -197,7 +200,7 @@ func (h *hub) waitFor(l *clusterv1.LoadBalancer, wants ...string) *clusterv1.Loa
 				return err
 			}
 			if c := meta.FindStatusCondition(l.Status.Conditions, strings.Split(want, "=")[0]); c.ObservedGeneration != l.Generation {
-				return fmt.Errorf("%s speaks of generation %d, not %d", c.Type, c.ObservedGeneration, l.Generation)
+				return fmt.Errorf("condition %s has observedGeneration %d, want %d", c.Type, c.ObservedGeneration, l.Generation)
 			}
 		}
 		return nil
@@ -212,8 +215,6 @@ func addressOf(l *clusterv1.LoadBalancer) string {
 	return l.Status.Addresses[0].Value
 }
 
-// The objects of most scenarios: one class, one pool, one Tenant, all of the scenario's name.
-
 func (h *hub) newClass() *v1alpha1.LoadBalancerClass {
 	return kubetest.ProxyClass(h.name, h.name, h.name)
 }
@@ -222,7 +223,7 @@ func (h *hub) newPool(ranges ...string) *v1alpha1.AddressPool {
 	return &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.AddressPoolSpec{Ranges: ranges, Requestable: true}}
 }
 
-// stage creates all three, with one TargetGroup.
+// setup creates the scenario's AddressPool, class, Tenant and one TargetGroup.
 func (h *hub) stage(ranges ...string) {
 	h.t.Helper()
 	h.Create(h.t, h.newPool(ranges...), h.newClass())
@@ -230,7 +231,7 @@ func (h *hub) stage(ranges ...string) {
 	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
 }
 
-// tenant creates the Tenant and waits for its namespace.
+// createTenant creates the Tenant and waits for its namespace.
 func (h *hub) tenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
 	h.t.Helper()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
@@ -242,7 +243,7 @@ func (h *hub) tenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
 	return tn
 }
 
-// newLoadBalancer is one as an agent makes it.
+// newLoadBalancer returns a LoadBalancer like those that an agent creates.
 func (h *hub) newLoadBalancer(name string, ports ...int32) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
@@ -260,7 +261,6 @@ func (h *hub) newLoadBalancer(name string, ports ...int32) *clusterv1.LoadBalanc
 	return l
 }
 
-// loadBalancer creates one.
 func (h *hub) loadBalancer(name string, ports ...int32) *clusterv1.LoadBalancer {
 	h.t.Helper()
 	l := h.newLoadBalancer(name, ports...)
@@ -276,20 +276,21 @@ func (h *hub) newTargetGroup(addresses ...string) *v1alpha1.TargetGroup {
 	return g
 }
 
-// address is the Address that a LoadBalancer shows.
+// address returns an empty Address named after the address in l's status.
 func (h *hub) address(l *clusterv1.LoadBalancer) *v1alpha1.Address {
 	h.t.Helper()
 	if addressOf(l) == "" {
-		h.t.Fatalf("LoadBalancer %s shows no address", l.Name)
+		h.t.Fatalf("LoadBalancer %s has no address", l.Name)
 	}
 	return &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: addressOf(l)}}
 }
 
-// expire has a person say that an Address's missing holder won't come back. Other scenarios' proxies raise the hub's epoch, and
-// there is no agent here that would note it: the person says that of the Tenant, too.
+// expire ends the retention period of an orphaned Address and waits for its release to start. It
+// also ends the Tenant's retention period, because other scenarios increase the hub epoch and no
+// agent runs here to confirm it.
 func (h *hub) expire(a *v1alpha1.Address) {
 	h.t.Helper()
-	poll.Eventually(h.t, soon, "Address "+a.Name+" to be given up", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "Address "+a.Name+" to start releasing", func(ctx context.Context) error {
 		for _, o := range []client.Object{&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, a} {
 			if err := h.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 				return err

@@ -17,12 +17,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// restarted: a manager that comes back goes on where the other stopped, and frees nothing before it has seen the live proxies.
+// testManagerRestart checks that a restarted manager keeps existing allocations, and neither
+// allocates nor releases addresses until the proxies renew their Leases.
 func restarted(h *hub) {
 	stop := h.manager(app.LeaderElection{})
 	h.stage("192.0.2.104/29")
 	p := h.proxy("1")
-	p.rest() // it renews when it is told to
+	p.rest() // the test renews the Lease explicitly
 	p.catchUp()
 	served := h.loadBalancer("served", 80)
 	h.waitFor(served, "AddressGranted=True")
@@ -39,31 +40,32 @@ func restarted(h *hub) {
 	p.catchUp()
 	before := h.writes()
 	h.manager(app.LeaderElection{})
-	h.waitFor(meanwhile, "AddressGranted=False/Pending") // the proxy may have something to say
-	kubetest.Wait(h.t, h.API, address, "Releasing, for the proxy has not renewed", isReleasing)
+	h.waitFor(meanwhile, "AddressGranted=False/Pending") // the proxy might still report a hub restore
+	kubetest.Wait(h.t, h.API, address, "still Releasing before the proxy renews its Lease", isReleasing)
 	p.renew()
 	h.waitFor(meanwhile, "AddressGranted=True")
 	if addressOf(meanwhile) == addressOf(served) {
-		h.t.Errorf("granted %s again", addressOf(meanwhile))
+		h.t.Errorf("address %s was allocated twice", addressOf(meanwhile))
 	}
 	p.catchUp()
 	h.waitFor(meanwhile, "Programmed=True")
-	if addressOf(meanwhile) != address.Name { // else it was free before it was granted anew
+	if addressOf(meanwhile) != address.Name { // otherwise the address was already released and reused
 		h.WaitDeleted(h.t, address)
 	}
 	for _, w := range before() {
 		if w.Name == served.Name {
-			h.t.Errorf("the restart wrote %s %s %s", w.Verb, w.Resource, w.Name)
+			h.t.Errorf("unexpected write after restart: %s %s %s", w.Verb, w.Resource, w.Name)
 		}
 	}
 }
 
-// asked: a manager that comes back asks proxies to renew their Leases, and waits for no renewal that comes by itself.
+// testLeaseRefresh checks that a restarted manager requests Lease renewals from the proxies instead
+// of waiting for periodic ones.
 func asked(h *hub) {
 	stop := h.manager(app.LeaderElection{})
 	h.stage("192.0.2.208/30")
 	p := h.proxy("1")
-	p.rest() // it renews when it is asked to
+	p.rest() // renew only on request
 	p.catchUp()
 	stop()
 	meanwhile := h.loadBalancer("meanwhile", 80)
@@ -75,16 +77,16 @@ func asked(h *hub) {
 	h.waitFor(meanwhile, "Programmed=True")
 }
 
-// elected: of two managers one works; the other takes over.
+// testLeaderFailover checks that a standby manager takes over when the leader stops.
 func elected(h *hub) {
 	election := app.LeaderElection{Enabled: true, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 500 * time.Millisecond}
 	stopOne := h.manager(election)
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: app.ManagerLease}}
 	leader := func(not string) string {
 		who := ""
-		kubetest.Wait(h.t, h.API, lease, "held", func(l *coordinationv1.Lease) error {
+		kubetest.Wait(h.t, h.API, lease, "acquired", func(l *coordinationv1.Lease) error {
 			if l.Spec.HolderIdentity == nil || *l.Spec.HolderIdentity == "" || *l.Spec.HolderIdentity == not {
-				return fmt.Errorf("held by nobody new")
+				return fmt.Errorf("no new leader")
 			}
 			who = *l.Spec.HolderIdentity
 			return nil
@@ -100,7 +102,7 @@ func elected(h *hub) {
 	h.waitFor(one, "AddressGranted=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
-	p.renew() // the standby sees it, too
+	p.renew() // the standby manager also observes this renewal
 
 	stopOne()
 	leader(first)
@@ -112,13 +114,14 @@ func elected(h *hub) {
 	h.Delete(h.t, one)
 	h.WaitDeleted(h.t, one)
 	p.catchUp()
-	h.WaitDeleted(h.t, address) // at once: a standby has seen the renewal
+	h.WaitDeleted(h.t, address) // no delay, because the new leader saw the renewal as a standby
 	if addressOf(two) == address.Name {
-		h.t.Errorf("both had %s", address.Name)
+		h.t.Errorf("both LoadBalancers had address %s", address.Name)
 	}
 }
 
-// away: a manager that loses its leadership because the hub is away starts anew in its process, and goes on.
+// testAPIServerOutage checks that a manager that loses leadership during an API server outage
+// restarts its controllers and recovers.
 func away(h *hub) {
 	h.manager(app.LeaderElection{Enabled: true, LeaseDuration: 5 * time.Second, RenewDeadline: 4 * time.Second, RetryPeriod: 200 * time.Millisecond})
 	h.stage("192.0.2.136/29")
@@ -127,7 +130,7 @@ func away(h *hub) {
 	one := h.loadBalancer("one", 80)
 	h.waitFor(one, "AddressGranted=True")
 	kubetest.Must(h.t, h.StopAPIServer(h.t.Context()))
-	poll.Eventually(h.t, soon, "the manager to start anew", func(ctx) error { return h.log.has("starting anew") })
+	poll.Eventually(h.t, soon, "the manager to restart its controllers", func(ctx) error { return h.log.has("lost leadership; restarting controllers") })
 	kubetest.Must(h.t, h.StartAPIServer(h.t.Context()))
 	p.beat()
 	two := h.loadBalancer("two", 80)
@@ -137,7 +140,8 @@ func away(h *hub) {
 	h.waitFor(two, "Programmed=True")
 }
 
-// burst: many at once, each at the cost of one Address and at most two statuses.
+// testCreationBurst checks that concurrently created LoadBalancers each cost one Address creation
+// and at most two status writes.
 func burst(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("198.51.100.0/24")
@@ -155,7 +159,7 @@ func burst(h *hub) {
 	}
 	h.t.Logf("%d created in %s", n, time.Since(began).Round(time.Millisecond))
 	addresses := map[string]string{}
-	poll.Eventually(h.t, soon, "all to be served", func(ctx ctx) error {
+	poll.Eventually(h.t, soon, "all LoadBalancers to be ready", func(ctx ctx) error {
 		list := &clusterv1.LoadBalancerList{}
 		if err := h.API.List(ctx, list, client.InNamespace(h.name)); err != nil {
 			return err
@@ -186,8 +190,8 @@ func burst(h *hub) {
 		}
 	}
 	h.t.Logf("the manager wrote %v", sum)
-	// One on the good path; on a busy machine, what is waited for is written once when it has lasted. A write from a cache that lags is
-	// refused, and changes nothing.
+	// A LoadBalancer normally needs one write. On a busy machine, the manager also writes the pending
+	// status. Conflicts caused by a stale cache change nothing and are not counted.
 	for what, writes := range perObject {
 		taken := slices.DeleteFunc(slices.Clone(writes), func(status int) bool { return status == http.StatusConflict })
 		if strings.HasPrefix(what, "loadbalancers") && len(taken) > 2 {

@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// published: the Cluster in the management cluster gets the address that the hub has granted, and a ClusterEndpoint that mirrors it.
+// testEndpointPublished checks that the Cluster and its generated ClusterEndpoint get the address
+// that the hub allocated.
 func (m *managed) published() {
 	m.t.Helper()
 	m.says(clusterv1.ConditionEndpointPublished+"=True/Published", "Ready=True")
@@ -25,12 +26,13 @@ func (m *managed) published() {
 	e := m.newEndpoint("prod", "prod", "", 0)
 	m.surfaced(e, "True/Surfaced")
 	if o := e.OwnerReferences; e.Spec.Host != addressOf(m.lb) || len(o) != 1 || o[0].UID != m.lb.UID || m.lb.Spec.Role != clusterv1.RoleControlPlane {
-		m.t.Errorf("%+v of %+v", e, m.lb.Spec)
+		m.t.Errorf("unexpected ClusterEndpoint %+v for LoadBalancer spec %+v", e, m.lb.Spec)
 	}
 }
 
-// asks has a Cluster ask for a LoadBalancer by its annotation while the hub is away: it is made, and nobody is told an address.
-// What a Cluster has stays, and is restored where an applier wiped it.
+// createClusterDuringOutage creates a Cluster with the class annotation while the hub is down, and
+// checks that it gets a LoadBalancer but no endpoint. It also checks that an existing Cluster's
+// endpoint is restored after being cleared.
 func (m *managed) asks() (late *unstructured.Unstructured) {
 	m.t.Helper()
 	late = m.newCluster("late", nil)
@@ -40,10 +42,10 @@ func (m *managed) asks() (late *unstructured.Unstructured) {
 		{APIVersion: late.GetAPIVersion(), Kind: "Cluster", Name: "late", UID: late.GetUID()},
 	}}
 	m.Create(m.t, &controlplanev1.ExternalControlPlane{ObjectMeta: ofLate}, &infrav1.UnmanagedCluster{ObjectMeta: ofLate})
-	kubetest.Wait(m.t, m.API, &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "late-api"}}, "that it isn't served yet", func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(m.t, m.API, &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "late-api"}}, "EndpointPublished to be Pending", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if c == nil || c.Reason != clusterv1.ReasonPending || addressOf(l) != "" {
-			return fmt.Errorf("on %q it says %+v", addressOf(l), c)
+			return fmt.Errorf("got address %q and condition %+v", addressOf(l), c)
 		}
 		return nil
 	})
@@ -56,7 +58,8 @@ func (m *managed) asks() (late *unstructured.Unstructured) {
 	return late
 }
 
-// answered: now that the hub is back, the Cluster has the endpoint; so its infrastructure is ready, and its control plane is looked for.
+// checkClusterAfterOutage checks that the Cluster gets its endpoint once the hub is back, and that
+// its UnmanagedCluster and ExternalControlPlane are then reconciled.
 func (m *managed) answered(late *unstructured.Unstructured) {
 	m.t.Helper()
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "late-api"}}
@@ -73,15 +76,15 @@ func (m *managed) answered(late *unstructured.Unstructured) {
 	kubetest.Wait(m.t, m.API, plane, "to lack a kubeconfig", func(o *controlplanev1.ExternalControlPlane) error {
 		return condition(o.Status.Conditions, "Available=False/"+controlplanev1.ReasonKubeconfigMissing)
 	})
-	m.Delete(m.t, late) // which asked for it, and would have it made again
+	m.Delete(m.t, late) // otherwise the agent would recreate the LoadBalancer
 	m.Delete(m.t, l)
 	m.until("LoadBalancer late-api to be gone", func(ctx ctx) error {
 		return gone(m.API.Get(ctx, client.ObjectKeyFromObject(l), l))
 	})
 }
 
-// moved: a LoadBalancer that clusterctl takes to another management cluster, and deletes here, is served on in the hub, and its Machines
-// stay held. Where it is made again, without its status, it has the same address, and so has its Cluster.
+// testClusterctlMove checks that a LoadBalancer deleted by clusterctl move is retained in the hub,
+// that its Machines keep their hooks, and that it gets the same address when recreated.
 func (m *managed) moved() {
 	m.t.Helper()
 	address := addressOf(m.lb)
@@ -97,30 +100,30 @@ func (m *managed) moved() {
 		o.SetAnnotations(a)
 	})
 	m.Delete(m.t, m.lb)
-	m.until("the hub's LoadBalancer to be held", func(ctx ctx) error {
+	m.until("the hub's LoadBalancer to be retained", func(ctx ctx) error {
 		if err := gone(m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), &clusterv1.LoadBalancer{})); err != nil {
 			return err
 		}
 		balancers, _, err := m.inHub(ctx)
 		if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationHeldUntil] == "" || balancers[0].DeletionTimestamp != nil {
-			return errors.Join(err, fmt.Errorf("it has %+v", balancers))
+			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
 		return nil
 	})
 	if has, err := m.hooked(m.t.Context(), m.newMachine("a3", "prod")); err != nil || !has {
-		m.t.Errorf("Machine a3 isn't held: %v", err)
+		m.t.Errorf("Machine a3 has no hook: %v", err)
 	}
 	m.lb = again
 	m.Create(m.t, m.lb)
 	m.states("a3=active")
 	m.says("Programmed=True", "Mirrored=True", clusterv1.ConditionEndpointPublished+"=True/Published")
 	if balancers, _, err = m.inHub(m.t.Context()); err != nil || len(balancers) != 1 || balancers[0].UID != was || addressOf(m.lb) != address {
-		m.t.Errorf("it is at %s, and was at %s: %+v, %v", addressOf(m.lb), address, balancers, err)
+		m.t.Errorf("got address %s, want %s; hub LoadBalancers: %+v (error: %v)", addressOf(m.lb), address, balancers, err)
 	}
 	m.shows(m.newCluster("prod", nil), address+":6443")
 }
 
-// gone says that an object that was looked for isn't there.
+// checkNotFound returns nil only if err is a NotFound error.
 func gone(err error) error {
 	switch {
 	case apierrors.IsNotFound(err):
@@ -128,5 +131,5 @@ func gone(err error) error {
 	case err != nil:
 		return err
 	}
-	return errors.New("it is there")
+	return errors.New("the object still exists")
 }

@@ -26,14 +26,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// managed is a management cluster, whose LoadBalancers a hub elsewhere serves.
+// managementFixture is a management cluster whose LoadBalancers are served by a remote hub.
 type managed struct {
 	*fleetOf
-	// elsewhere is the hub, named as the Tenant that the management cluster is.
+	// remote is the hub. Its name is that of the management cluster's Tenant.
 	elsewhere *hub
 }
 
-// TestManagementCluster has Machines come and go in a cluster that isn't the hub, whose proxies are heard through the hub alone.
+// TestManagementCluster tests the Machine lifecycle in a management cluster that is separate from
+// the hub.
 func TestManagementCluster(t *testing.T) {
 	t.Parallel()
 	elsewhere := newHub(t)
@@ -71,7 +72,7 @@ func TestManagementCluster(t *testing.T) {
 	}
 }
 
-// newManagementCluster is an API server with Cluster API's kinds, the agent's rights, and no manager.
+// newManagementCluster starts an API server with the Cluster API CRDs and the agent's RBAC rules.
 func newManagementCluster(t *testing.T) *hub {
 	t.Helper()
 	c := kubetest.StartCluster(t, testkit.Options{Name: "management", Audit: true}, crd.Install, rbac.InstallTenant, rbac.InstallManagement)
@@ -79,7 +80,7 @@ func newManagementCluster(t *testing.T) *hub {
 	return &hub{Cluster: c, t: t, name: "clusters"}
 }
 
-// agent runs one of several until the test ends or stop is called: one leads.
+// startAgent runs an agent with leader election until the test ends or stop is called.
 func (m *managed) agent() (stop func()) {
 	m.t.Helper()
 	var to io.Writer = &m.log
@@ -95,7 +96,8 @@ func (m *managed) agent() (stop func()) {
 	return kubetest.Run(m.t, "agent", func(ctx ctx) error { return app.RunAgentWith(ctx, here, hub, o) })
 }
 
-// inHub are what the hub has of the LoadBalancer: itself, and its TargetGroups.
+// listHubObjects returns the LoadBalancers and Machine TargetGroups that the agent created in the
+// hub.
 func (m *managed) inHub(ctx ctx) ([]clusterv1.LoadBalancer, []v1alpha1.TargetGroup, error) {
 	balancers, groups := &clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}
 	err := errors.Join(
@@ -104,7 +106,8 @@ func (m *managed) inHub(ctx ctx) ([]clusterv1.LoadBalancer, []v1alpha1.TargetGro
 	return balancers.Items, groups.Items, err
 }
 
-// rollout: a Machine takes another one's place, which is held until the hub says that the proxy has stopped, whichever agent leads.
+// testRollout checks that a replaced Machine keeps its hook until the proxy has drained it, even
+// across an agent failover.
 func (m *managed) rollout(stop func()) (next func()) {
 	old := m.machine("a1", "prod")
 	m.machine("a2", "prod")
@@ -114,7 +117,7 @@ func (m *managed) rollout(stop func()) (next func()) {
 		m.t.Errorf("%+v", m.lb.Status)
 	}
 	if has, err := m.hooked(m.t.Context(), old); err != nil || !has {
-		m.t.Errorf("Machine %s isn't held: %v, %v", old.GetName(), old.GetAnnotations(), err)
+		m.t.Errorf("Machine %s has no hook: %v, %v", old.GetName(), old.GetAnnotations(), err)
 	}
 	m.proxy.busy = map[string]int64{"a1": 2}
 	m.Delete(m.t, old)
@@ -128,17 +131,18 @@ func (m *managed) rollout(stop func()) (next func()) {
 	m.unhooks(old)
 	m.collect(old)
 	m.states("a2=active", "a3=active")
-	m.until("the hub to have none of it", func(ctx ctx) error {
+	m.until("target a1 to be removed from the hub", func(ctx ctx) error {
 		_, groups, err := m.inHub(ctx)
 		if err != nil || len(groups) != 1 || slices.ContainsFunc(groups[0].Spec.Targets, func(t v1alpha1.Target) bool { return t.Name == "a1" }) {
-			return errors.Join(err, fmt.Errorf("it has %+v", groups))
+			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", groups))
 		}
 		return nil
 	})
 	return next
 }
 
-// noted: which hub serves a LoadBalancer is noted on it anew once it serves it.
+// testHubAnnotation checks that the agent corrects the annotation that records which hub serves a
+// LoadBalancer.
 func (m *managed) noted() {
 	system := &corev1.Namespace{}
 	kubetest.Must(m.t, m.elsewhere.API.Get(m.t.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
@@ -146,7 +150,7 @@ func (m *managed) noted() {
 		m.change(m.lb, func(o client.Object) { o.SetAnnotations(map[string]string{clusterv1.HubAnnotation: uid}) })
 	}
 	note("another")
-	m.until("this hub to be noted", func(ctx ctx) error {
+	m.until("the hub annotation to be corrected", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), m.lb); err != nil || m.lb.Annotations[clusterv1.HubAnnotation] != string(system.UID) {
 			return errors.Join(err, fmt.Errorf("%v", m.lb.Annotations))
 		}
@@ -154,7 +158,8 @@ func (m *managed) noted() {
 	})
 }
 
-// hubAway: while the hub is away nobody is taken for gone; a hook goes when maxWait has passed, or when the hub is back and says so.
+// testHubOutage checks that no target counts as drained while the hub is down. A hook is removed
+// only when maxWait expires or the hub returns and confirms the drain.
 func (m *managed) hubAway() {
 	now := m.t.Context()
 	web := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "web"}, Spec: clusterv1.LoadBalancerSpec{
@@ -184,9 +189,9 @@ func (m *managed) hubAway() {
 	late := m.asks()
 	here("Machine a2 to wait for the hub", func(ctx ctx) error { return m.has(ctx, "a2=removing", "a3=active") })
 	if has, err := m.hooked(now, leaves); err != nil || !has {
-		m.t.Errorf("Machine a2 isn't held: %v, %v", leaves.GetAnnotations(), err)
+		m.t.Errorf("Machine a2 has no hook: %v, %v", leaves.GetAnnotations(), err)
 	}
-	here("the LoadBalancer to say that the hub is away", func(ctx ctx) error {
+	here("the LoadBalancer to report HubUnreachable", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), m.lb); err != nil {
 			return err
 		}
@@ -200,7 +205,7 @@ func (m *managed) hubAway() {
 		err := m.API.Get(ctx, client.ObjectKeyFromObject(worker), worker)
 		return lifecycle.Hooked(worker.GetAnnotations(), web.Name), err
 	}
-	here("Machine w1 to be let go", func(ctx ctx) error {
+	here("the hook of Machine w1 to be removed", func(ctx ctx) error {
 		if has, err := held(ctx); err != nil || has {
 			return errors.Join(err, fmt.Errorf("%v", worker.GetAnnotations()))
 		}
@@ -217,13 +222,14 @@ func (m *managed) hubAway() {
 	m.Delete(m.t, web)
 	m.until("LoadBalancer web to be gone", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(web), web); client.IgnoreNotFound(err) != nil || err == nil {
-			return errors.Join(err, errors.New("it is there"))
+			return errors.Join(err, errors.New("the object still exists"))
 		}
 		return nil
 	})
 }
 
-// missing: a LoadBalancer that is gone, and whom no agent saw being deleted, is served on in the hub; it gets the same when it is back.
+// testUnobservedDeletion checks that a LoadBalancer deleted while no agent runs is retained in the
+// hub and gets the same address when recreated.
 func (m *managed) missing(stop func()) (next func()) {
 	stop()
 	address := addressOf(m.lb)
@@ -231,10 +237,10 @@ func (m *managed) missing(stop func()) (next func()) {
 	m.change(m.lb, func(o client.Object) { o.SetFinalizers(nil) })
 	m.Delete(m.t, m.lb)
 	next = m.agent()
-	m.until("the hub's LoadBalancer to be held", func(ctx ctx) error {
+	m.until("the hub's LoadBalancer to be retained", func(ctx ctx) error {
 		balancers, _, err := m.inHub(ctx)
 		if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationHeldUntil] == "" || balancers[0].DeletionTimestamp != nil {
-			return errors.Join(err, fmt.Errorf("it has %+v", balancers))
+			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
 		return nil
 	})
@@ -244,12 +250,13 @@ func (m *managed) missing(stop func()) (next func()) {
 	m.says("Programmed=True", "Mirrored=True")
 	balancers, _, err := m.inHub(m.t.Context())
 	if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationOriginUID] != string(m.lb.UID) || addressOf(m.lb) != address {
-		m.t.Errorf("it is at %s, and was at %s: %+v, %v", addressOf(m.lb), address, balancers, err)
+		m.t.Errorf("got address %s, want %s; hub LoadBalancers: %+v (error: %v)", addressOf(m.lb), address, balancers, err)
 	}
 	return next
 }
 
-// remade: what the hub's operator deletes is made again.
+// testHubObjectRecreated checks that the agent recreates a LoadBalancer that is deleted from the
+// hub.
 func (m *managed) remade() {
 	balancers, _, err := m.inHub(m.t.Context())
 	if err != nil || len(balancers) != 1 {
@@ -257,10 +264,10 @@ func (m *managed) remade() {
 	}
 	was := balancers[0]
 	m.elsewhere.Delete(m.elsewhere.t, &was)
-	m.until("the hub to have another one", func(ctx ctx) error {
+	m.until("the LoadBalancer to be recreated in the hub", func(ctx ctx) error {
 		balancers, _, err := m.inHub(ctx)
 		if err != nil || len(balancers) != 1 || balancers[0].UID == was.UID {
-			return errors.Join(err, fmt.Errorf("it has %+v", balancers))
+			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
 		return nil
 	})
@@ -268,18 +275,19 @@ func (m *managed) remade() {
 	m.states("a3=active")
 }
 
-// letGo: a LoadBalancer that is deleted leaves nothing behind, here or in the hub.
+// testDeletion checks that deleting a LoadBalancer cleans up both the management cluster and the
+// hub.
 func (m *managed) letGo() {
 	last := m.newMachine("a3", "prod")
 	m.Delete(m.t, m.lb)
 	m.unhooks(last)
 	if a := last.GetAnnotations(); a[lifecycle.StatusAnnotation] != "" || a[lifecycle.NameAnnotation] != "" {
-		m.t.Errorf("it keeps %v", a)
+		m.t.Errorf("leftover annotations: %v", a)
 	}
-	m.until("the LoadBalancer to be gone, and what was made for it", func(ctx ctx) error {
+	m.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
 		for _, o := range []client.Object{m.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "api-members-0"}}} {
 			if err := m.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
-				return errors.Join(err, fmt.Errorf("%T is there", o))
+				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}
 		}
 		balancers, groups, err := m.inHub(ctx)

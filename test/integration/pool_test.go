@@ -11,29 +11,29 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// poolSays waits until a pool is Ready and its message says that, and no more if it is empty.
+// waitForPoolMessage waits until the pool is Ready with a message that contains want. An empty want
+// requires an empty message.
 func (h *hub) poolSays(pool *v1alpha1.AddressPool, want string) {
 	h.t.Helper()
-	kubetest.Wait(h.t, h.API, pool, fmt.Sprintf("saying %q", want), func(p *v1alpha1.AddressPool) error {
+	kubetest.Wait(h.t, h.API, pool, fmt.Sprintf("Ready with message %q", want), func(p *v1alpha1.AddressPool) error {
 		if err := condition(p.Status.Conditions, "Ready=True"); err != nil {
 			return err
 		}
 		c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
 		if c.ObservedGeneration != p.Generation || !strings.Contains(c.Message, want) || want == "" && c.Message != "" {
-			return fmt.Errorf("it says %q of generation %d", c.Message, c.ObservedGeneration)
+			return fmt.Errorf("got message %q for generation %d", c.Message, c.ObservedGeneration)
 		}
 		return nil
 	})
 }
 
-// ranges changes what a pool has.
 func (h *hub) ranges(pool *v1alpha1.AddressPool, ranges ...string) {
 	h.t.Helper()
 	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = ranges })
 }
 
-// narrowed: a range goes while an address of it is granted. That is served on as before, and the pool says so, another manager too,
-// until its LoadBalancer goes; nobody else gets it, nor does that LoadBalancer when it is made anew.
+// testRangeRemoval removes a range that contains an allocated address. The address must keep
+// working, even after a manager restart, but must not be allocated again once it is released.
 func narrowed(h *hub) {
 	stop := h.manager(app.LeaderElection{})
 	h.stage("203.0.113.112/32")
@@ -49,7 +49,7 @@ func narrowed(h *hub) {
 	h.poolSays(pool, "")
 
 	h.ranges(pool, "203.0.113.113/32")
-	h.poolSays(pool, "in use by 1 grant")
+	h.poolSays(pool, "1 allocation is outside the pool's current ranges")
 	wants := h.newLoadBalancer("wants", 80)
 	wants.Spec.Addresses = []string{address.Name}
 	h.Create(h.t, wants)
@@ -64,13 +64,13 @@ func narrowed(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.change(web, func(o client.Object) { o.SetLabels(map[string]string{"looked": "at"}) })
 	h.waitFor(web, "AddressGranted=True", "Programmed=True", "Ready=True", "Degraded=False")
-	kubetest.Wait(h.t, h.API, address, "as it was", func(a *v1alpha1.Address) error {
+	kubetest.Wait(h.t, h.API, address, "unchanged", func(a *v1alpha1.Address) error {
 		if a.ResourceVersion != version || addressOf(web) != a.Name {
-			h.t.Fatalf("it was written: %+v; the LoadBalancer shows %s", a, addressOf(web))
+			h.t.Fatalf("Address changed to %+v; the LoadBalancer has %s", a, addressOf(web))
 		}
 		return nil
 	})
-	h.poolSays(pool, "in use by 1 grant")
+	h.poolSays(pool, "1 allocation is outside the pool's current ranges")
 
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)
@@ -84,7 +84,7 @@ func narrowed(h *hub) {
 	h.waitFor(again, "AddressGranted=False/PoolExhausted")
 
 	h.ranges(pool, "203.0.113.112/31")
-	kubetest.Wait(h.t, h.API, address, "granted again, as its range is back", func(a *v1alpha1.Address) error {
+	kubetest.Wait(h.t, h.API, address, "allocated again after the range is restored", func(a *v1alpha1.Address) error {
 		if a.Spec.Phase != v1alpha1.AddressGranted {
 			return fmt.Errorf("%+v", a.Spec)
 		}
@@ -92,8 +92,8 @@ func narrowed(h *hub) {
 	})
 }
 
-// letGo: where the pool says so, nobody waits for a silent proxy, as soon as the pool says it; a live one is waited for, and so is the
-// silent one once it is back.
+// testReleasePolicy checks that with unreachableProxyPolicy Release, releasing an address waits
+// only for live proxies.
 func letGo(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("203.0.113.116/32")
@@ -116,13 +116,13 @@ func letGo(h *hub) {
 	h.onSilent(pool, "Release")
 	h.waitFor(next, "AddressGranted=True")
 	if addressOf(next) != address.Name {
-		h.t.Errorf("%s, want %s", addressOf(next), address.Name)
+		h.t.Errorf("got address %s, want %s", addressOf(next), address.Name)
 	}
 	h.poolIs(pool, "Degraded=False")
 	one.catchUp()
 	h.waitFor(next, "Programmed=True")
 
-	// Said before: it is free once the live one has let go, and not before.
+	// With the policy already set, the release still waits for the live proxy.
 	h.Delete(h.t, next)
 	h.WaitDeleted(h.t, next)
 	third := h.loadBalancer("third", 80)
@@ -133,7 +133,7 @@ func letGo(h *hub) {
 	one.catchUp()
 	h.waitFor(third, "Programmed=True")
 
-	// The one that was silent is waited for again from when it is back.
+	// Once the unreachable proxy reconnects, releases wait for it again.
 	h.onSilent(pool, "Hold")
 	h.poolIs(pool, "Degraded=False")
 	h.Delete(h.t, third)
@@ -152,19 +152,18 @@ func letGo(h *hub) {
 	h.waitFor(fourth, "AddressGranted=True")
 }
 
-// onSilent changes what a silent proxy does to a pool's addresses.
 func (h *hub) onSilent(pool *v1alpha1.AddressPool, what v1alpha1.OnSilentProxy) {
 	h.t.Helper()
 	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.OnSilentProxy = what })
 }
 
-// poolIs waits for a condition of a pool in its present generation.
+// waitForPool waits until the pool has the condition for its current generation.
 func (h *hub) poolIs(pool *v1alpha1.AddressPool, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, pool, want, func(p *v1alpha1.AddressPool) error {
 		kind, _, _ := strings.Cut(want, "=")
 		if c := meta.FindStatusCondition(p.Status.Conditions, kind); c != nil && c.ObservedGeneration != p.Generation {
-			return fmt.Errorf("%s speaks of generation %d, not %d", kind, c.ObservedGeneration, p.Generation)
+			return fmt.Errorf("condition %s has observedGeneration %d, want %d", kind, c.ObservedGeneration, p.Generation)
 		}
 		return condition(p.Status.Conditions, want)
 	})

@@ -19,8 +19,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// onHosts: real proxies serve a port on their hosts' own addresses. One that joins is shown once it serves; one that leaves takes
-// nothing of the others away.
+// testHostPorts checks that real proxies serve a port on their hosts' addresses, and that adding or
+// removing a proxy updates the status without affecting the other proxy's connections.
 func onHosts(h *hub) {
 	h.manager(app.LeaderElection{})
 	pool := &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
@@ -58,7 +58,7 @@ func onHosts(h *hub) {
 	h.showsAt(web, one)
 	h.waitFor(web, "Programmed=True", "Ready=True")
 	if err := say(open); err != nil {
-		h.t.Errorf("a connection that none of this concerns: %v", err)
+		h.t.Errorf("connection through the remaining proxy failed: %v", err)
 	}
 
 	h.Delete(h.t, web)
@@ -70,14 +70,14 @@ func onHosts(h *hub) {
 	h.dial(one, 20001)
 }
 
-// at is an address of this host's that only this test uses.
+// loopbackAddr returns the nth address of this test's loopback subnet.
 func (h *hub) at(n byte) netip.Addr {
 	a := h.Subnet().Addr().As4()
 	a[3] = n
 	return netip.AddrFrom4(a)
 }
 
-// runProxy runs a real proxy on a host with these own addresses until the test ends, or the returned function is called.
+// runProxy runs a real proxy with the given host addresses until the test ends or stop is called.
 func (h *hub) runProxy(name string, own ...netip.Addr) (stop func()) {
 	h.t.Helper()
 	name = h.name + "-" + name
@@ -94,22 +94,22 @@ func (h *hub) runProxy(name string, own ...netip.Addr) (stop func()) {
 	})
 }
 
-// showsAt waits until a LoadBalancer's status shows these addresses.
+// waitForAddresses waits until l's status lists exactly the given addresses.
 func (h *hub) showsAt(l *clusterv1.LoadBalancer, want ...netip.Addr) {
 	h.t.Helper()
-	kubetest.Wait(h.t, h.API, l, fmt.Sprintf("shown at %v", want), func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(h.t, h.API, l, fmt.Sprintf("addresses %v", want), func(l *clusterv1.LoadBalancer) error {
 		var got []string
 		for _, a := range l.Status.Addresses {
 			got = append(got, a.Value)
 		}
 		if !slices.EqualFunc(got, want, func(a string, b netip.Addr) bool { return a == b.String() }) {
-			return fmt.Errorf("shown at %v", got)
+			return fmt.Errorf("addresses %v", got)
 		}
 		return nil
 	})
 }
 
-// greeter answers each line.
+// startGreeter calls startGreeterAt with a free loopback port.
 func (h *hub) greeter() netip.AddrPort {
 	h.t.Helper()
 	at, err := h.greet("127.0.0.1:0")
@@ -117,7 +117,7 @@ func (h *hub) greeter() netip.AddrPort {
 	return at
 }
 
-// greet answers each line at an address.
+// startGreeterAt starts a TCP server that replies "hello" to each line.
 func (h *hub) greet(at string) (netip.AddrPort, error) {
 	l, err := net.Listen("tcp", at)
 	if err != nil {
@@ -147,7 +147,8 @@ func (h *hub) greet(at string) (netip.AddrPort, error) {
 	return l.Addr().(*net.TCPAddr).AddrPort(), nil
 }
 
-// dial connects and is greeted. The connection ends with the test, if not before.
+// dial retries until it connects and exchanges a greeting. The connection is closed when the test
+// ends.
 func (h *hub) dial(a netip.Addr, port uint16) net.Conn {
 	h.t.Helper()
 	var c net.Conn
@@ -163,7 +164,7 @@ func (h *hub) dial(a netip.Addr, port uint16) net.Conn {
 	return c
 }
 
-// say sends a line and waits for the answer.
+// ping sends a line and checks the reply.
 func say(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return err
@@ -173,7 +174,7 @@ func say(c net.Conn) error {
 	}
 	answer, err := bufio.NewReader(c).ReadString('\n')
 	if err == nil && answer != "hello\n" {
-		err = fmt.Errorf("the answer is %q", answer)
+		err = fmt.Errorf("got reply %q, want hello", answer)
 	}
 	return err
 }

@@ -18,22 +18,23 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// given is an endpoint that somebody else manages.
 var given = map[string]any{"host": "test.example.com", "port": int64(443)}
 
-// publication is a scenario of the load balancer proposal, of objects of one name.
+// publishCase is a scenario from the Cluster API load balancer proposal. All its objects are named
+// id.
 type publication struct {
 	name, id string
-	// endpoint of the Cluster; nil: none.
+	// endpoint is the Cluster's initial endpoint, if any.
 	endpoint map[string]any
-	// says is what names the LoadBalancer: the Cluster, the KubeadmControlPlane, whose loadBalancerRef is an annotation today, or nothing.
+	// referrer is the kind of the object whose annotation names the LoadBalancer, if any.
 	says string
-	// infra is the endpoint of its InfraCluster, a kind that must be told; nil: it has no InfraCluster.
+	// infra is the InfraCluster's initial endpoint. If it is nil, no InfraCluster is created.
 	infra map[string]any
-	// front is the LoadBalancer's spec beside class, Cluster and ports; nil: there is none.
+	// lbSpec is the LoadBalancer's spec without class, Cluster and ports. If it is nil, no
+	// LoadBalancer is created.
 	front *clusterv1.LoadBalancerSpec
 	want  string
-	// writes to the Cluster.
+	// writes is the expected number of writes to the Cluster.
 	writes int
 }
 
@@ -42,7 +43,7 @@ func publications() []publication {
 	atGiven := &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane, Endpoint: &clusterv1.Endpoint{Host: "test.example.com", Port: 443}}
 	const (
 		external = "Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from Cluster of Cluster"
-		granted  = "Cluster granted:6443, ClusterEndpoint granted:6443 from LoadBalancer of LoadBalancer"
+		granted  = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer"
 	)
 	return []publication{
 		{"Cluster: externally managed endpoint and control plane", "external-plane", given, "", nil, nil, external, 0},
@@ -51,14 +52,14 @@ func publications() []publication {
 			"Cluster: externally managed endpoint, which is not equal", "unequal", given, "Cluster", nil,
 			&clusterv1.LoadBalancerSpec{Endpoint: &clusterv1.Endpoint{Host: "other.example.com", Port: 443}}, external + ", ControlPlane other.example.com:443 EndpointConflict", 0,
 		},
-		{"Cluster: Cluster API managed endpoint", "managed", nil, "Cluster", nil, &clusterv1.LoadBalancerSpec{}, granted + ", ControlPlane granted:6443 Published", 1},
+		{"Cluster: Cluster API managed endpoint", "managed", nil, "Cluster", nil, &clusterv1.LoadBalancerSpec{}, granted + ", ControlPlane allocated:6443 Published", 1},
 		{
 			"KubeadmControlPlane: Load Balancer specified, externally managed endpoint", "kcp-external", given, "KubeadmControlPlane", none,
 			&clusterv1.LoadBalancerSpec{}, external + ", ControlPlane test.example.com:443 Published, Metal3Cluster test.example.com:443", 0,
 		},
 		{
 			"KubeadmControlPlane: Load Balancer specified, provider managed endpoint", "kcp-provider", nil, "KubeadmControlPlane", none,
-			&clusterv1.LoadBalancerSpec{}, granted + ", ControlPlane granted:6443 Published, Metal3Cluster granted:6443", 1,
+			&clusterv1.LoadBalancerSpec{}, granted + ", ControlPlane allocated:6443 Published, Metal3Cluster allocated:6443", 1,
 		},
 		{
 			"KubeadmControlPlane: Load Balancer not specified (fallback behavior)", "kcp-fallback", given, "", given,
@@ -69,17 +70,16 @@ func publications() []publication {
 			"LoadBalancer: externally managed endpoint", "lb-external", nil, "", nil, atGiven,
 			"Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from LoadBalancer of LoadBalancer, ControlPlane test.example.com:443 Published", 1,
 		},
-		{"LoadBalancer: provider managed endpoint", "lb-provider", nil, "", nil, &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}, granted + ", ControlPlane granted:6443 Published", 1},
+		{"LoadBalancer: provider managed endpoint", "lb-provider", nil, "", nil, &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}, granted + ", ControlPlane allocated:6443 Published", 1},
 	}
 }
 
-// front is the LoadBalancer of a Cluster.
 func (f *fleetOf) front(id, cluster string, spec clusterv1.LoadBalancerSpec) *clusterv1.LoadBalancer {
 	spec.ClassName, spec.ClusterName, spec.Ports = f.name, cluster, []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}}
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: id}, Spec: spec}
 }
 
-// enact makes the objects of a scenario: what isn't watched first.
+// createCase creates the objects of p, starting with those that the manager does not watch.
 func (f *fleetOf) enact(p publication) {
 	f.t.Helper()
 	named := map[string]string{lifecycle.NameAnnotation: p.id}
@@ -107,7 +107,8 @@ func (f *fleetOf) enact(p publication) {
 	f.Create(f.t, c)
 }
 
-// shown are the endpoints of all objects of a name, with source and owner, role and condition; the address that was granted is "granted".
+// describeEndpoints summarizes the endpoints of all objects named id. It replaces the
+// LoadBalancer's address with "allocated".
 func (f *fleetOf) shown(ctx ctx, id string) (string, error) {
 	c, e, l := f.newCluster(id, nil), f.newEndpoint(id, id, "", 0), f.front(id, id, clusterv1.LoadBalancerSpec{})
 	infra := object("infrastructure.cluster.x-k8s.io/v1beta1", "Metal3Cluster", f.name, id, nil)
@@ -142,7 +143,7 @@ func (f *fleetOf) shown(ctx ctx, id string) (string, error) {
 		out += ", Metal3Cluster " + of(infra)
 	}
 	if a := addressOf(l); a != "" {
-		out = strings.ReplaceAll(out, a, "granted")
+		out = strings.ReplaceAll(out, a, "allocated")
 	}
 	return out, nil
 }
@@ -152,14 +153,14 @@ func (f *fleetOf) wantShown(id, want string) {
 	f.until(id+" to be "+want, func(ctx ctx) error {
 		got, err := f.shown(ctx, id)
 		if err == nil && got != want {
-			err = fmt.Errorf("there is %s", got)
+			err = fmt.Errorf("got %s", got)
 		}
 		return err
 	})
 }
 
-// publishes has the endpoints of control planes' LoadBalancers published to Clusters, in every scenario of the proposal, and
-// returns how often each Cluster is to be written. The manager is stopped in between, and another one started.
+// testPublishing checks that control plane LoadBalancers publish their endpoints to Clusters. It
+// restarts the manager, and returns the expected number of writes to each Cluster.
 func (h *hub) publishes(stop func()) map[string]int {
 	h.t.Helper()
 	of := &hub{Cluster: h.Cluster, t: h.t, name: "publishing"}
@@ -169,7 +170,7 @@ func (h *hub) publishes(stop func()) map[string]int {
 	of.Create(of.t, openCRD("controlplane.cluster.x-k8s.io", "v1beta2", "KubeadmControlPlane"))
 	f := &fleetOf{hub: of, proxy: of.proxy("edge")}
 	f.proxy.beat()
-	poll.Eventually(f.t, soon, "the kind to be served", func(ctx ctx) error {
+	poll.Eventually(f.t, soon, "the KubeadmControlPlane CRD to be established", func(ctx ctx) error {
 		l := &unstructured.UnstructuredList{}
 		l.SetAPIVersion("controlplane.cluster.x-k8s.io/v1beta2")
 		l.SetKind("KubeadmControlPlaneList")
@@ -180,11 +181,11 @@ func (h *hub) publishes(stop func()) map[string]int {
 		f.enact(p)
 		writes[p.id] = p.writes
 	}
-	// Before it is served nobody is told an address.
-	kubetest.Wait(of.t, of.API, f.front("managed", "managed", clusterv1.LoadBalancerSpec{}), "that it isn't served yet", func(l *clusterv1.LoadBalancer) error {
+	// The endpoint is not published until the LoadBalancer is programmed.
+	kubetest.Wait(of.t, of.API, f.front("managed", "managed", clusterv1.LoadBalancerSpec{}), "EndpointPublished to be Pending", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
-		if addressOf(l) == "" || c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "not served yet") {
-			return fmt.Errorf("on %q it says %+v", addressOf(l), c)
+		if addressOf(l) == "" || c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "not programmed yet") {
+			return fmt.Errorf("got address %q and condition %+v", addressOf(l), c)
 		}
 		return nil
 	})
@@ -202,7 +203,8 @@ func (h *hub) publishes(stop func()) map[string]int {
 	return writes
 }
 
-// disagreements: a LoadBalancer and its Cluster that say different endpoints keep them, whoever changed his, and the LoadBalancer says so.
+// testEndpointConflicts checks that when a LoadBalancer and its Cluster have different endpoints,
+// neither is overwritten and the LoadBalancer reports the conflict.
 func (f *fleetOf) disagreements() {
 	f.t.Helper()
 	l := f.front("managed", "managed", clusterv1.LoadBalancerSpec{})
@@ -212,11 +214,11 @@ func (f *fleetOf) disagreements() {
 			spec.Endpoint, spec.AlternateEndpoints = e, alternates
 		})
 	}
-	const granted = "Cluster granted:6443, ClusterEndpoint granted:6443 from LoadBalancer of LoadBalancer, ControlPlane "
+	const granted = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane "
 	other := &clusterv1.Endpoint{Host: "other.example.com", Port: 6443}
 	says(other)
 	f.wantShown("managed", granted+"other.example.com:6443 EndpointConflict")
-	f.until("it to be told that it isn't ready", func(ctx ctx) error {
+	f.until("Ready to report EndpointConflict", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
@@ -224,8 +226,8 @@ func (f *fleetOf) disagreements() {
 	})
 	says(other, clusterv1.Endpoint{Host: addressOf(l), Port: 6443})
 	f.wantShown("managed", granted+"other.example.com:6443 Published")
-	says(nil) // as somebody who applies nulls
-	f.wantShown("managed", granted+"granted:6443 Published")
+	says(nil) // like applying a manifest with null fields
+	f.wantShown("managed", granted+"allocated:6443 Published")
 
 	c := f.newCluster("external", nil)
 	f.change(c, func(o client.Object) {
@@ -236,7 +238,7 @@ func (f *fleetOf) disagreements() {
 	f.wantShown("external", "Cluster moved.example.com:443, ClusterEndpoint moved.example.com:443 from Cluster of Cluster, ControlPlane test.example.com:443 EndpointConflict")
 }
 
-// several LoadBalancers over one control plane: the one that is named is published, and one of workers never.
+// testMultipleLoadBalancers checks that only the LoadBalancer named by the Cluster is published.
 func (f *fleetOf) several() {
 	f.t.Helper()
 	inside, workers := f.front("inside", "managed", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}), f.front("workers", "managed", clusterv1.LoadBalancerSpec{})
@@ -256,12 +258,13 @@ func (f *fleetOf) several() {
 		})
 	}
 	if meta.FindStatusCondition(workers.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil || workers.Spec.Role != "" {
-		f.t.Errorf("that of workers is %s, and says %+v", workers.Spec.Role, workers.Status.Conditions)
+		f.t.Errorf("worker LoadBalancer has role %q and conditions %+v, want no role and no EndpointPublished", workers.Spec.Role, workers.Status.Conditions)
 	}
 }
 
-// outlives: nothing is written while a Cluster is paused, and what was said before a restart is heard after it. A LoadBalancer
-// that is deleted leaves the Cluster its endpoint; a Cluster that is deleted leaves a LoadBalancer that says so.
+// testRestartAndDeletion checks that the manager handles changes made while it was down, that a
+// Cluster keeps its endpoint after its LoadBalancer is deleted, and that a LoadBalancer reports a
+// deleted Cluster.
 func (f *fleetOf) outlives(stop func(), writes map[string]int) {
 	f.t.Helper()
 	c := f.newCluster("late", nil)
@@ -274,24 +277,24 @@ func (f *fleetOf) outlives(stop func(), writes map[string]int) {
 	managed := f.front("managed", "managed", clusterv1.LoadBalancerSpec{})
 	f.Delete(f.t, managed)
 	f.manager(app.LeaderElection{})
-	f.wantShown("late", "Cluster granted:6443, ClusterEndpoint granted:6443 from LoadBalancer of LoadBalancer, ControlPlane granted:6443 Published")
+	f.wantShown("late", "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane allocated:6443 Published")
 	writes["late"] = 1
 
 	host := ""
-	f.until("the LoadBalancer to be gone, and the endpoint the Cluster's", func(ctx ctx) error {
+	f.until("the LoadBalancer to be deleted and the Cluster to own the ClusterEndpoint", func(ctx ctx) error {
 		e := f.newEndpoint("managed", "managed", "", 0)
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(e), e); err != nil {
 			return err
 		}
 		host = e.Spec.Host
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(managed), managed); client.IgnoreNotFound(err) != nil || err == nil || e.OwnerReferences[0].Kind != "Cluster" {
-			return fmt.Errorf("the LoadBalancer is there, or the ClusterEndpoint is %+v: %w", e.OwnerReferences, err)
+			return fmt.Errorf("the LoadBalancer still exists, or the ClusterEndpoint has the wrong owners %+v: %w", e.OwnerReferences, err)
 		}
 		return nil
 	})
 	f.shows(f.newCluster("managed", nil), host+":6443")
 	f.Delete(f.t, c)
-	f.until("LoadBalancer late to say that its Cluster is gone", func(ctx ctx) error {
+	f.until("LoadBalancer late to report ClusterNotFound", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
@@ -299,8 +302,9 @@ func (f *fleetOf) outlives(stop func(), writes map[string]int) {
 	})
 }
 
-// optedIn: a Cluster that names a class, and nothing else, gets a LoadBalancer, and its endpoint once that is served, with no
-// member. The endpoint outlives the LoadBalancer, which is made again where it was.
+// testClassAnnotation checks that a Cluster with only the class annotation gets a LoadBalancer and
+// an endpoint before it has Machines. If deleted, the LoadBalancer is recreated with the same
+// address.
 func (f *fleetOf) optedIn(writes map[string]int) {
 	f.t.Helper()
 	c := f.newCluster("opted-in", nil)
@@ -308,7 +312,8 @@ func (f *fleetOf) optedIn(writes map[string]int) {
 	f.Create(f.t, c)
 	writes["opted-in"] = 1
 	l, e := f.front("opted-in-api", "opted-in", clusterv1.LoadBalancerSpec{}), f.newEndpoint("opted-in", "opted-in", "", 0)
-	// published waits for another LoadBalancer than the one of that UID, and returns its address.
+	// published waits until a LoadBalancer with a different UID is published, and returns its
+	// address.
 	published := func(not types.UID) string {
 		f.t.Helper()
 		f.until("the endpoint to be published", func(ctx ctx) error {
@@ -327,10 +332,10 @@ func (f *fleetOf) optedIn(writes map[string]int) {
 	host := published("")
 	f.shows(c, host+":6443")
 	if e.Spec.Host != host || len(l.OwnerReferences) != 1 || l.OwnerReferences[0].UID != c.GetUID() {
-		f.t.Errorf("the generated ClusterEndpoint is %+v, of %+v", e, l)
+		f.t.Errorf("unexpected ClusterEndpoint %+v for LoadBalancer %+v", e, l)
 	}
 	f.Delete(f.t, l)
 	if again := published(l.UID); again != host {
-		f.t.Errorf("it is served on %s, not on %s again", again, host)
+		f.t.Errorf("recreated LoadBalancer has address %s, want %s", again, host)
 	}
 }

@@ -17,13 +17,14 @@ import (
 
 type ctx = context.Context
 
-// change updates an object until that succeeds.
+// update applies f to o and retries until the update succeeds.
 func (h *hub) change(o client.Object, f func(client.Object)) {
 	h.t.Helper()
 	kubetest.Update(h.t, h.API, o, f)
 }
 
-// silent: a silent proxy holds an address until it is back, fenced or deleted; the pool says which.
+// testUnreachableProxy checks that an unreachable proxy blocks the release of an address until it
+// is fenced, and that the pool names the proxy.
 func silent(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.40/32")
@@ -56,15 +57,15 @@ func silent(h *hub) {
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 
 	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: two.name}}, func(o client.Object) {
-		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "a person", Reason: "its host is gone"}
+		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
 	})
 	h.waitFor(waiter, "AddressGranted=True")
 	if addressOf(waiter) != address.Name {
-		h.t.Errorf("%s, want %s", addressOf(waiter), address.Name)
+		h.t.Errorf("got address %s, want %s", addressOf(waiter), address.Name)
 	}
-	kubetest.Wait(h.t, h.API, pool, "plain again", func(p *v1alpha1.AddressPool) error { return condition(p.Status.Conditions, "Degraded=False") })
+	kubetest.Wait(h.t, h.API, pool, "no longer degraded", func(p *v1alpha1.AddressPool) error { return condition(p.Status.Conditions, "Degraded=False") })
 
-	// Open connections hold it too.
+	// Open connections also block the release.
 	one.catchUp()
 	h.waitFor(waiter, "Programmed=True")
 	one.open = 2
@@ -78,7 +79,8 @@ func silent(h *hub) {
 	h.waitFor(next, "AddressGranted=True")
 }
 
-// waiters: the oldest is served first, whatever their names.
+// testPendingOrder checks that pending LoadBalancers get addresses in creation order, not name
+// order.
 func waiters(h *hub) {
 	stop := h.manager(app.LeaderElection{})
 	h.stage("192.0.2.48/32")
@@ -111,17 +113,18 @@ func waiters(h *hub) {
 	h.waitFor(young, "AddressGranted=True")
 	for _, w := range before() {
 		if w.Resource == "addresses" && w.Verb != "delete" && w.Verb != "create" {
-			h.t.Errorf("the new leader wrote %s %s: a proxy would have to apply that once more before it is free", w.Verb, w.Name)
+			h.t.Errorf("unexpected %s of Address %s by the new leader, which delays its release", w.Verb, w.Name)
 		}
 	}
 	h.waitFor(older, "AddressGranted=False/PoolExhausted")
 
-	// More addresses: whoever waits gets one at once.
+	// Growing the pool unblocks the remaining LoadBalancer.
 	h.change(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = []string{"192.0.2.48/31"} })
 	h.waitFor(older, "AddressGranted=True")
 }
 
-// kept: a LoadBalancer that somebody else's finalizer keeps says that it is served no more, once and for all.
+// testForeignFinalizer checks that a deleted LoadBalancer with a third-party finalizer releases its
+// address, reports Deleting and is not written again.
 func kept(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.44/32")
@@ -144,13 +147,14 @@ func kept(h *hub) {
 	h.waitFor(next, "AddressGranted=True")
 	version := l.ResourceVersion
 	if h.waitFor(l, "Ready=False/Deleting"); l.ResourceVersion != version {
-		h.t.Errorf("it was written again: %+v", l.Status)
+		h.t.Errorf("LoadBalancer was written again: %+v", l.Status)
 	}
 	h.change(l, func(o client.Object) { o.SetFinalizers(nil) })
 	h.WaitDeleted(h.t, l)
 }
 
-// younger creates a LoadBalancer whose creation is a second later at least.
+// createNewerLoadBalancer creates a LoadBalancer with a later creation timestamp than the given
+// one.
 func (h *hub) younger(than *clusterv1.LoadBalancer, name string) *clusterv1.LoadBalancer {
 	h.t.Helper()
 	var l *clusterv1.LoadBalancer
@@ -168,7 +172,7 @@ func (h *hub) younger(than *clusterv1.LoadBalancer, name string) *clusterv1.Load
 	return l
 }
 
-// quarantine: a proven address rests before anybody else has it.
+// testQuarantine checks that a released address is not reused during the quarantine period.
 func quarantine(h *hub) {
 	h.manager(app.LeaderElection{})
 	pool := h.newPool("192.0.2.64/32")

@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// TestRestoredHub: a manager whose hub becomes an older copy of itself starts anew, gives away nothing that is served,
-// and has it in the ledger again.
+// TestRestoredHub checks that after the hub is restored from a backup, the manager recreates the
+// Addresses that proxies still serve and does not allocate them to other LoadBalancers.
 func TestRestoredHub(t *testing.T) {
 	t.Parallel()
 	h := newHub(t)
@@ -23,7 +23,7 @@ func TestRestoredHub(t *testing.T) {
 	h.manager(app.LeaderElection{Enabled: true, LeaseDuration: 60 * time.Second, RenewDeadline: 50 * time.Second, RetryPeriod: 200 * time.Millisecond})
 	h.stage("192.0.2.0/29")
 	p := h.proxy("1")
-	p.rest() // it renews when it is told to
+	p.rest() // the test renews the Lease explicitly
 	p.catchUp()
 	one := h.loadBalancer("one", 80)
 	h.waitFor(one, "AddressGranted=True")
@@ -37,11 +37,11 @@ func TestRestoredHub(t *testing.T) {
 	h.waitFor(two, "Programmed=True")
 	had := addressOf(two)
 	kubetest.Must(t, h.Restore(t.Context(), older, 0))
-	poll.Eventually(h.t, soon, "the manager to notice", func(ctx) error { return h.log.has(leader.ErrHubChanged.Error()) })
+	poll.Eventually(h.t, soon, "the manager to detect the restore", func(ctx) error { return h.log.has(leader.ErrHubChanged.Error()) })
 
 	three := h.loadBalancer("three", 80)
 	h.waitFor(three, "AddressGranted=False/Pending")
-	// The proxy says what it is about before it renews.
+	// Like a real proxy, report the restore before renewing the Lease.
 	p.changed, p.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves(had, "two", "TCP/80")}
 	p.catchUp()
 	p.renew()
@@ -52,9 +52,9 @@ func TestRestoredHub(t *testing.T) {
 	p.catchUp()
 	h.waitFor(three, "AddressGranted=True")
 	if addressOf(three) == had {
-		t.Errorf("%s is granted to a second", had)
+		t.Errorf("address %s was allocated twice", had)
 	}
-	kubetest.Wait(h.t, h.API, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "there", func(*v1alpha1.LoadBalancerClass) error { return nil })
+	kubetest.Wait(h.t, h.API, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "to exist", func(*v1alpha1.LoadBalancerClass) error { return nil })
 	if err := h.API.Get(t.Context(), client.ObjectKeyFromObject(one), one); err != nil {
 		t.Error(err)
 	}

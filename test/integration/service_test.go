@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// newServiceClass is a class of Services of the hub, which nobody but the scenario serves.
+// newServiceClass returns a class that uses Services of the given type as its backend.
 func (h *hub) newServiceClass(kind string) *v1alpha1.LoadBalancerClass {
 	s := &v1alpha1.ClassService{Type: kind, Annotations: map[string]string{"example.com/scheme": "internal"}, Labels: map[string]string{"tier": "gold"}}
 	if kind == "LoadBalancer" {
@@ -30,16 +30,17 @@ func (h *hub) service(name string) *corev1.Service {
 	return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: name}}
 }
 
-// gives is the hub's implementation of Services: it writes what it gave.
+// setIngress sets the Service's load balancer status, as a cloud controller would.
 func (h *hub) gives(s *corev1.Service, ingress ...corev1.LoadBalancerIngress) {
 	h.t.Helper()
-	kubetest.Wait(h.t, h.API, s, "there", func(s *corev1.Service) error {
+	kubetest.Wait(h.t, h.API, s, "to exist", func(s *corev1.Service) error {
 		s.Status.LoadBalancer.Ingress = ingress
 		return h.API.Status().Update(h.t.Context(), s)
 	})
 }
 
-// endpoints waits until a Service's slices say this: an endpoint each, sorted, as address and what it is.
+// waitForEndpointSlices waits until the Service has exactly the given sorted endpoints, such as
+// "10.0.0.1 ready serving".
 func (h *hub) endpoints(service string, want ...string) {
 	h.t.Helper()
 	poll.Eventually(h.t, soon, "endpoints of "+service, func(ctx context.Context) error {
@@ -77,8 +78,8 @@ func states(c discoveryv1.EndpointConditions) string {
 	return out
 }
 
-// byService: a class with spec.service makes a Service of the hub without selector, and slices; the address comes from whoever
-// serves Services there, and the LoadBalancer goes once the Service is gone.
+// testServiceBackend checks that a class with spec.service creates a selectorless Service and
+// EndpointSlices in the hub, and that the LoadBalancer reports the Service's address.
 func byService(h *hub) {
 	stop := h.manager(app.LeaderElection{})
 	h.Create(h.t, h.newServiceClass("LoadBalancer"))
@@ -96,7 +97,7 @@ func byService(h *hub) {
 	h.Create(h.t, l)
 	h.waitFor(l, "Accepted=True", "AddressGranted=False/WaitingForService", "Programmed=False/Pending", "Ready=False/WaitingForService")
 	s := h.service("web")
-	kubetest.Wait(h.t, h.API, s, "as its class has it", func(s *corev1.Service) error {
+	kubetest.Wait(h.t, h.API, s, "to match the class", func(s *corev1.Service) error {
 		if s.Spec.Selector != nil || *s.Spec.LoadBalancerClass != "example.com/theirs" || s.Annotations["example.com/scheme"] != "internal" || s.Labels["tier"] != "gold" ||
 			fmt.Sprint(s.Spec.LoadBalancerSourceRanges) != "[198.51.100.0/24]" || len(s.Spec.Ports) != 2 || s.Spec.Ports[1].Name != "dns" {
 			return fmt.Errorf("%+v %+v", s.ObjectMeta, s.Spec)
@@ -104,7 +105,7 @@ func byService(h *hub) {
 		return nil
 	})
 	if s.Annotations["example.com/bandwidth"] != "" || s.Labels["team"] != "" {
-		h.t.Errorf("the tenant has it made with %v %v", s.Labels, s.Annotations)
+		h.t.Errorf("the tenant's labels or annotations were copied to the Service: %v %v", s.Labels, s.Annotations)
 	}
 	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
 
@@ -118,7 +119,8 @@ func byService(h *hub) {
 	h.gives(s, corev1.LoadBalancerIngress{IP: "203.0.113.7"})
 	h.waitFor(l, "Ready=True", "Degraded=True/TargetNotAllowed")
 
-	// Members' states: the node's readiness, draining, all unready, all draining.
+	// Endpoint conditions follow the targets: one unready, then the other draining, then all
+	// disabled.
 	h.change(group, func(o client.Object) {
 		g := o.(*v1alpha1.TargetGroup)
 		no := false
@@ -140,7 +142,7 @@ func byService(h *hub) {
 
 	h.serviceMended(s, l)
 
-	// Over a restart nothing is written anew.
+	// A restarted manager reuses the Service and its EndpointSlices.
 	stop()
 	writes := h.writes()
 	h.manager(app.LeaderElection{})
@@ -150,11 +152,11 @@ func byService(h *hub) {
 	h.waitFor(l, "Programmed=True")
 	for _, w := range writes() {
 		if w.Namespace == h.name && w.Verb == "create" && (w.Resource == "services" || w.Resource == "endpointslices") {
-			h.t.Errorf("the next manager made %s %s", w.Resource, w.Name)
+			h.t.Errorf("the restarted manager created %s %s", w.Resource, w.Name)
 		}
 	}
 
-	// Deleted: the LoadBalancer stays until whoever holds the Service lets it go.
+	// A deleted LoadBalancer remains until its Service's finalizers are removed.
 	h.change(s, func(o client.Object) {
 		o.SetFinalizers([]string{"service.kubernetes.io/load-balancer-cleanup"})
 	})
@@ -172,7 +174,8 @@ func byService(h *hub) {
 	h.endpoints("web")
 }
 
-// serviceMended: what others change of a Service is put back, but for what is theirs; one that is deleted is made anew.
+// testServiceDrift checks that the manager reverts changes to the Service fields that it owns,
+// keeps other changes, and recreates a deleted Service.
 func (h *hub) serviceMended(s *corev1.Service, l *clusterv1.LoadBalancer) {
 	h.t.Helper()
 	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
@@ -190,11 +193,11 @@ func (h *hub) serviceMended(s *corev1.Service, l *clusterv1.LoadBalancer) {
 		}
 		return nil
 	}
-	kubetest.Wait(h.t, h.API, s, "mended", right)
+	kubetest.Wait(h.t, h.API, s, "restored", right)
 	h.change(class, func(o client.Object) {
 		o.(*v1alpha1.LoadBalancerClass).Spec.Service.Annotations = map[string]string{"example.com/other": "x"}
 	})
-	kubetest.Wait(h.t, h.API, s, "of the class as it is", func(s *corev1.Service) error {
+	kubetest.Wait(h.t, h.API, s, "to match the updated class", func(s *corev1.Service) error {
 		if _, old := s.Annotations["example.com/scheme"]; old || s.Annotations["example.com/other"] != "x" {
 			return fmt.Errorf("%v", s.Annotations)
 		}
@@ -203,7 +206,7 @@ func (h *hub) serviceMended(s *corev1.Service, l *clusterv1.LoadBalancer) {
 	uid := s.UID
 	h.Delete(h.t, s)
 	h.waitFor(l, "AddressGranted=False/WaitingForService", "Ready=False/WaitingForService")
-	kubetest.Wait(h.t, h.API, s, "made anew", func(s *corev1.Service) error {
+	kubetest.Wait(h.t, h.API, s, "recreated", func(s *corev1.Service) error {
 		if s.UID == uid {
 			return errors.New("not yet")
 		}

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// writes returns a function that reads the write requests since now.
+// recordWrites returns a function that lists the write requests made since recordWrites was called.
 func (h *hub) writes() func() []testkit.Write {
 	h.t.Helper()
 	_, offset, err := h.Writes(0)
@@ -33,7 +33,7 @@ func (h *hub) writes() func() []testkit.Write {
 	}
 }
 
-// tenantLife: a Tenant's namespace, its agent's rights, its agent's word, and its end.
+// testTenantLifecycle checks a Tenant's namespace, agent RBAC, connection status and deletion.
 func tenantLife(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.120/30")
@@ -67,14 +67,14 @@ func tenantLife(h *hub) {
 		o.(*coordinationv1.Lease).Spec.RenewTime = &metav1.MicroTime{Time: now.Add(time.Second)}
 	})
 	kubetest.Wait(h.t, h.API, tn, "missing Services", func(t *v1alpha1.Tenant) error {
-		if m := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionReady).Message; !strings.Contains(m, "Services are missing in the cluster, for nobody was seen to delete them: web.") {
+		if m := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionReady).Message; !strings.Contains(m, "are missing, but the agent did not observe their deletion: web.") {
 			return errors.New(m)
 		}
 		return nil
 	})
 	h.Delete(h.t, tn)
-	kubetest.Wait(h.t, h.API, tn, "held", func(t *v1alpha1.Tenant) error {
-		return heldBy(t.Status.Conditions, "LoadBalancers of this Tenant are served on: web.")
+	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
+		return heldBy(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
 	})
 	h.change(tn, func(client.Object) { tn.Spec.Suspend = true })
 	h.WaitDeleted(h.t, l)
@@ -87,7 +87,8 @@ func tenantLife(h *hub) {
 	h.WaitDeleted(h.t, &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}})
 }
 
-// bound: a Tenant is its first cluster's, whoever else asks, until a person binds it anew.
+// testClusterBinding checks that a Tenant stays bound to its first cluster until an operator
+// rebinds it.
 func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	h.t.Helper()
 	both := func(t *v1alpha1.Tenant) error {
@@ -105,10 +106,10 @@ func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	h.change(lease, func(o client.Object) {
 		o.GetAnnotations()[v1alpha1.AnnotationRefused] = "cluster-b " + time.Now().UTC().Format(time.RFC3339)
 	})
-	kubetest.Wait(h.t, h.API, tn, "another asks", func(t *v1alpha1.Tenant) error {
+	kubetest.Wait(h.t, h.API, tn, "second cluster rejected", func(t *v1alpha1.Tenant) error {
 		return errors.Join(condition(t.Status.Conditions, "AgentConnected=True/OtherCluster"), both(t))
 	})
-	// An agent that doesn't ask first.
+	// Simulate an agent that takes over the Lease without checking the binding.
 	h.change(lease, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationClusterUID] = "cluster-b" })
 	kubetest.Wait(h.t, h.API, tn, "other cluster", func(t *v1alpha1.Tenant) error {
 		return errors.Join(condition(t.Status.Conditions, "AgentConnected=False/OtherCluster"), both(t))
@@ -116,7 +117,7 @@ func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	h.change(tn, func(o client.Object) {
 		o.SetAnnotations(map[string]string{v1alpha1.AnnotationClusterUID: "cluster-b"})
 	})
-	kubetest.Wait(h.t, h.API, tn, "bound anew", func(t *v1alpha1.Tenant) error {
+	kubetest.Wait(h.t, h.API, tn, "bound to cluster-b", func(t *v1alpha1.Tenant) error {
 		if t.Status.ClusterUID != "cluster-b" {
 			return fmt.Errorf("bound to %s", t.Status.ClusterUID)
 		}
@@ -124,7 +125,8 @@ func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	})
 }
 
-// mended: what somebody makes of an agent's rights is put back.
+// testTenantDrift checks that the manager restores the agent's RBAC objects, ResourceQuota and
+// ServiceAccount.
 func (h *hub) mended() {
 	h.t.Helper()
 	other := []rbacv1.Subject{{Kind: rbacv1.UserKind, APIGroup: rbacv1.GroupName, Name: "mallory"}}
@@ -134,9 +136,9 @@ func (h *hub) mended() {
 	h.change(cluster, func(client.Object) { cluster.Subjects = other })
 	role := &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}}
 	h.change(role, func(client.Object) { role.Rules = nil })
-	kubetest.Wait(h.t, h.API, binding, "mended", func(b *rbacv1.RoleBinding) error { return isAgent(b.Subjects) })
-	kubetest.Wait(h.t, h.API, cluster, "mended", func(b *rbacv1.ClusterRoleBinding) error { return isAgent(b.Subjects) })
-	kubetest.Wait(h.t, h.API, role, "mended", func(r *rbacv1.ClusterRole) error {
+	kubetest.Wait(h.t, h.API, binding, "restored", func(b *rbacv1.RoleBinding) error { return isAgent(b.Subjects) })
+	kubetest.Wait(h.t, h.API, cluster, "restored", func(b *rbacv1.ClusterRoleBinding) error { return isAgent(b.Subjects) })
+	kubetest.Wait(h.t, h.API, role, "restored", func(r *rbacv1.ClusterRole) error {
 		if len(r.Rules) != 3 {
 			return fmt.Errorf("rules %v", r.Rules)
 		}
@@ -144,15 +146,15 @@ func (h *hub) mended() {
 	})
 	counts := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "fairlead"}}
 	h.change(counts, func(client.Object) { counts.Spec.Hard = nil })
-	kubetest.Wait(h.t, h.API, counts, "mended", func(q *corev1.ResourceQuota) error {
+	kubetest.Wait(h.t, h.API, counts, "restored", func(q *corev1.ResourceQuota) error {
 		if len(q.Spec.Hard) == 0 {
-			return errors.New("it bounds nothing")
+			return errors.New("ResourceQuota has no limits")
 		}
 		return nil
 	})
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}}
 	h.Delete(h.t, account)
-	kubetest.Wait(h.t, h.API, account, "back", func(*corev1.ServiceAccount) error { return nil })
+	kubetest.Wait(h.t, h.API, account, "recreated", func(*corev1.ServiceAccount) error { return nil })
 }
 
 func isAgent(subjects []rbacv1.Subject) error {
@@ -162,7 +164,8 @@ func isAgent(subjects []rbacv1.Subject) error {
 	return nil
 }
 
-// rights: an agent may do its work in its own namespace, and nothing else.
+// testAgentPermissions checks that an agent has the permissions it needs and can write only in its
+// own namespace.
 func (h *hub) rights() {
 	h.t.Helper()
 	who := "system:serviceaccount:" + h.name + ":" + v1alpha1.AgentServiceAccount
@@ -196,7 +199,7 @@ func (h *hub) rights() {
 		if resource == "loadbalancers/status" {
 			resource, sub = "loadbalancers", "status"
 		}
-		poll.Eventually(h.t, soon, fmt.Sprintf("the agent's right to %s %s to be %v", c.verb, c.resource, c.allowed), func(ctx ctx) error {
+		poll.Eventually(h.t, soon, fmt.Sprintf("the agent's permission to %s %s to be %v", c.verb, c.resource, c.allowed), func(ctx ctx) error {
 			r := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{User: who, Groups: []string{"system:serviceaccounts"}, ResourceAttributes: &authorizationv1.ResourceAttributes{
 				Verb: c.verb, Group: c.group, Resource: resource, Subresource: sub, Namespace: c.namespace, Name: c.name,
 			}}}
@@ -204,14 +207,15 @@ func (h *hub) rights() {
 				return err
 			}
 			if r.Status.Allowed != c.allowed {
-				return fmt.Errorf("it is %v", r.Status.Allowed)
+				return fmt.Errorf("got allowed=%v", r.Status.Allowed)
 			}
 			return nil
 		})
 	}
 }
 
-// namespaceTaken: a namespace that is somebody else's is left alone, until it is handed over.
+// testNamespaceConflict checks that a Tenant adopts an existing namespace only if it has the tenant
+// label, and does not delete it.
 func namespaceTaken(h *hub) {
 	h.manager(app.LeaderElection{})
 	n := kubetest.Namespace(h.name)
@@ -220,15 +224,16 @@ func namespaceTaken(h *hub) {
 	h.Create(h.t, tn)
 	kubetest.Wait(h.t, h.API, tn, "taken", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=False/NamespaceTaken") })
 	h.change(n, func(o client.Object) { o.SetLabels(map[string]string{v1alpha1.LabelTenant: h.name}) })
-	kubetest.Wait(h.t, h.API, tn, "handed over", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=True") })
+	kubetest.Wait(h.t, h.API, tn, "namespace adopted", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=True") })
 	h.Delete(h.t, tn)
 	h.WaitDeleted(h.t, tn)
 	if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(n), n); err != nil || n.DeletionTimestamp != nil {
-		h.t.Errorf("a namespace that was handed over goes with its Tenant: %v", err)
+		h.t.Errorf("the adopted namespace was deleted with its Tenant: %v", err)
 	}
 }
 
-// targets: members that are not plainly active, as the proxies say.
+// testTargetGroupStatus checks that a TargetGroup's status reports unhealthy, draining and
+// disallowed targets.
 func targets(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("192.0.2.128/30"), h.newClass())
@@ -249,7 +254,7 @@ func targets(h *hub) {
 				got += fmt.Sprintf(" %s=%s", m.Name, m.State)
 			}
 			if got != want {
-				return fmt.Errorf("%s, not %s", got, want)
+				return fmt.Errorf("got %s, want %s", got, want)
 			}
 			return nil
 		}

@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// commands is an API server as the commands for people ask it.
+// cliClient returns the client that CLI commands use for this API server.
 func (h *hub) commands() *cli.Hub {
 	h.t.Helper()
 	scheme, err := kubeclient.Scheme()
@@ -28,8 +28,8 @@ func (h *hub) commands() *cli.Hub {
 	return out
 }
 
-// explains what fairlead explain loadbalancer prints: its rungs up to the Machines', each as name=state, and all of its text. The hub is
-// asked as well where that is there.
+// runExplain runs the equivalent of "fairlead explain loadbalancer". It returns the stages as
+// name=state pairs and the full output. If withHub is true, it also queries the hub.
 func (m *managed) explains(withHub bool) (served bool, rungs, text string) {
 	m.t.Helper()
 	now, key, here := m.t.Context(), management.Key(m.lb), m.commands()
@@ -58,7 +58,7 @@ func (m *managed) explains(withHub bool) (served bool, rungs, text string) {
 	return e.Served, strings.Join(all, " "), out.String()
 }
 
-// explained: a LoadBalancer that is served is explained by what the agent wrote, and by what the hub has of it.
+// testExplain checks the explain output for a working LoadBalancer, with and without hub access.
 func (m *managed) explained() {
 	m.t.Helper()
 	for withHub, want := range map[bool]string{
@@ -67,13 +67,13 @@ func (m *managed) explained() {
 	} {
 		served, rungs, text := m.explains(withHub)
 		if !served || rungs != want || !strings.Contains(text, addressOf(m.lb)) || strings.Contains(text, "--hub-kubeconfig") == withHub {
-			m.t.Errorf("served %v, %s, not %s:\n%s", served, rungs, want, text)
+			m.t.Errorf("got served=%v and stages %s, want true and %s:\n%s", served, rungs, want, text)
 		}
 	}
 }
 
-// leaves: once the agent is gone for good its word is taken off Machines and LoadBalancers, and not before. An agent that comes takes them up
-// again.
+// testAgentCleanup checks that "fairlead agent cleanup" removes hooks and finalizers only after the
+// agent has stopped, and that a new agent restores the hooks.
 func (m *managed) leaves(stop func()) {
 	m.t.Helper()
 	now, here := m.t.Context(), m.commands()
@@ -89,35 +89,35 @@ func (m *managed) leaves(stop func()) {
 		return out, lines
 	}
 	if out, lines := leave(cli.LeaveOptions{}); out.State != cli.LeaveRefused || !strings.HasPrefix(out.Message, "agent ") || len(lines) > 0 {
-		m.t.Errorf("while an agent leads: %+v, %+v", out, lines)
+		m.t.Errorf("cleanup with a running agent = %+v, %+v; want it rejected", out, lines)
 	}
 	stop()
 	carries := []string{lifecycle.StatusAnnotation, lifecycle.NameAnnotation}
 	out, lines := leave(cli.LeaveOptions{DryRun: true})
 	if out.State != cli.LeavePlanned || len(lines) != 1 || lines[0].Name != "a3" || slices.ContainsFunc(carries, func(k string) bool { return !slices.Contains(lines[0].Takes, k) }) {
-		m.t.Errorf("a dry run: %+v, %+v", out, lines)
+		m.t.Errorf("unexpected dry run result: %+v, %+v", out, lines)
 	}
 	if has, err := m.hooked(now, a3); err != nil || !has {
-		m.t.Errorf("a dry run took the hook off: %v, %v", a3.GetAnnotations(), err)
+		m.t.Errorf("dry run removed the hook: %v, %v", a3.GetAnnotations(), err)
 	}
 	out, lines = leave(cli.LeaveOptions{})
-	const done = "1 Machine carry nothing of an agent's any more, and 1 LoadBalancer no finalizer of its"
+	const done = "cleaned up 1 Machine; removed finalizers from 1 LoadBalancer"
 	if out.State != cli.LeaveDone || out.Message != done || len(lines) != 1 || lines[0].State != cli.LeaveDone {
 		m.t.Errorf("%+v, %+v", out, lines)
 	}
 	if has, err := m.hooked(now, a3); err != nil || has || a3.GetAnnotations()[lifecycle.StatusAnnotation] != "" || a3.GetLabels()[lifecycle.NameAnnotation] != "" {
-		m.t.Errorf("it keeps %v, %v: %v", a3.GetAnnotations(), a3.GetLabels(), err)
+		m.t.Errorf("leftover metadata: %v, %v (error: %v)", a3.GetAnnotations(), a3.GetLabels(), err)
 	}
 	if err := m.API.Get(now, client.ObjectKeyFromObject(m.lb), m.lb); err != nil || len(m.lb.Finalizers) > 0 || m.lb.Annotations[clusterv1.HubAnnotation] != "" {
-		m.t.Errorf("it keeps %v, %v: %v", m.lb.Finalizers, m.lb.Annotations, err)
+		m.t.Errorf("leftover metadata: %v, %v (error: %v)", m.lb.Finalizers, m.lb.Annotations, err)
 	}
 	if balancers, groups, err := m.inHub(now); err != nil || len(balancers) != 1 || len(groups) != 1 || balancers[0].DeletionTimestamp != nil {
-		m.t.Errorf("the hub is asked nothing, and has %+v, %+v: %v", balancers, groups, err)
+		m.t.Errorf("cleanup changed objects in the hub: %+v, %+v: %v", balancers, groups, err)
 	}
 	m.agent()
-	m.until("the Machine to be held again", func(ctx ctx) error {
+	m.until("the Machine's hook to be restored", func(ctx ctx) error {
 		if has, err := m.hooked(ctx, a3); err != nil || !has {
-			return errors.Join(err, fmt.Errorf("hooked: %v", a3.GetAnnotations()))
+			return errors.Join(err, fmt.Errorf("got annotations %v", a3.GetAnnotations()))
 		}
 		return nil
 	})

@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// infraClusterCRD is what is kept of a provider's own CRD (hack/infraclusters); one that takes anything, where its module can't be had.
+// infraClusterCRD returns the trimmed provider CRD that hack/infraclusters generated, or a
+// schemaless CRD if there is none.
 func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 	h.t.Helper()
 	name := fmt.Sprintf("%s_%ss.yaml", group, strings.ToLower(kind))
@@ -30,7 +31,7 @@ func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 	return u
 }
 
-// openCRD is a CRD that takes anything.
+// schemalessCRD returns a CRD that accepts any fields.
 func openCRD(group, version, kind string) *unstructured.Unstructured {
 	plural := strings.ToLower(kind) + "s"
 	return object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", plural+"."+group, map[string]any{
@@ -44,7 +45,8 @@ func openCRD(group, version, kind string) *unstructured.Unstructured {
 	})
 }
 
-// told waits for the condition InfraClusterTold of a ClusterEndpoint, as status/reason, and returns its message.
+// waitForInfraSynced waits until the InfraClusterSynced condition matches want ("Status/Reason")
+// and returns its message.
 func (h *hub) told(e *clusterv1.ClusterEndpoint, want string) (message string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, e, "InfraClusterTold="+want, func(e *clusterv1.ClusterEndpoint) error {
@@ -58,8 +60,8 @@ func (h *hub) told(e *clusterv1.ClusterEndpoint, want string) (message string) {
 	return message
 }
 
-// endpointMistakes has what people get wrong of endpoints said on the ClusterEndpoint, and mended without a restart. It returns how often
-// each Cluster was to be written.
+// testEndpointMisconfiguration checks that ClusterEndpoints report configuration errors and recover
+// without a manager restart. It returns the expected number of writes to each Cluster.
 func (h *hub) endpointMistakes() map[string]int {
 	h.t.Helper()
 	const group, kind = "infrastructure.cluster.x-k8s.io", "AWSCluster"
@@ -74,11 +76,11 @@ func (h *hub) endpointMistakes() map[string]int {
 		})
 	}
 
-	// The InfraCluster's kind isn't installed.
+	// The InfraCluster CRD is not installed.
 	ends, infras := map[string]*clusterv1.ClusterEndpoint{}, map[string]*unstructured.Unstructured{}
 	for name, spec := range map[string]map[string]any{
 		"unknown":  {"controlPlaneLoadBalancer": map[string]any{"loadBalancerType": "disabled"}},
-		"competes": {"controlPlaneLoadBalancer": map[string]any{}}, // "classic", as the CRD has it
+		"competes": {"controlPlaneLoadBalancer": map[string]any{}}, // the CRD defaults to "classic"
 		"differs":  {"controlPlaneLoadBalancer": map[string]any{"loadBalancerType": "disabled"}, "controlPlaneEndpoint": map[string]any{"host": "else.example.com", "port": int64(443)}},
 	} {
 		cluster := h.newCluster(name, nil)
@@ -90,7 +92,7 @@ func (h *hub) endpointMistakes() map[string]int {
 	}
 	for name, e := range ends {
 		if message := h.told(e, "False/"+clusterv1.ReasonInfraNotFound); !strings.Contains(message, kind+" "+name) {
-			h.t.Errorf("%q doesn't name it", message)
+			h.t.Errorf("message %q does not name the InfraCluster", message)
 		}
 	}
 	h.Create(h.t, h.infraClusterCRD(group, kind))
@@ -98,12 +100,12 @@ func (h *hub) endpointMistakes() map[string]int {
 		poll.Eventually(h.t, soon, kind+" "+name+" to be created", func(ctx ctx) error { return h.API.Create(ctx, o) })
 	}
 
-	// Half an endpoint, which is no part of the whole one; then of no Cluster that has anything.
+	// The Cluster has a conflicting host and no port. Clearing the host resolves the conflict.
 	half := h.newCluster("half", map[string]any{"host": "old.example.com"})
 	whole := h.newEndpoint("half", "half", "half.example.com", 6443)
 	h.Create(h.t, half, whole)
 	if message := h.surfaced(whole, "False/"+clusterv1.ReasonEndpointIncomplete); !strings.Contains(message, "old.example.com") {
-		h.t.Errorf("%q doesn't name the half", message)
+		h.t.Errorf("message %q does not name the Cluster's host", message)
 	}
 	set(half, nil, "spec", "controlPlaneEndpoint")
 	h.surfaced(whole, "True/"+clusterv1.ReasonSurfaced)
@@ -111,12 +113,12 @@ func (h *hub) endpointMistakes() map[string]int {
 
 	h.told(ends["unknown"], "True/"+clusterv1.ReasonAsExpected)
 	if message := h.told(ends["competes"], "False/"+clusterv1.ReasonInfraCompetes); !strings.Contains(message, "spec.controlPlaneLoadBalancer.loadBalancerType=disabled") {
-		h.t.Errorf("%q doesn't say what to set", message)
+		h.t.Errorf("message %q does not name the field to set", message)
 	}
 	message := h.told(ends["differs"], "False/"+clusterv1.ReasonInfraDiffers)
 	for _, both := range []string{"differs.example.com:6443", "else.example.com:443"} {
 		if !strings.Contains(message, both) {
-			h.t.Errorf("%q doesn't name %s", message, both)
+			h.t.Errorf("message %q does not contain %s", message, both)
 		}
 	}
 	set(infras["competes"], "disabled", "spec", "controlPlaneLoadBalancer", "loadBalancerType")
@@ -126,7 +128,7 @@ func (h *hub) endpointMistakes() map[string]int {
 		h.shows(o, name+".example.com:6443")
 	}
 
-	// Nothing was written but what was to be said: a status for each of at most five states of a ClusterEndpoint, of which some may be passed over.
+	// Each ClusterEndpoint goes through at most five states, with at most one status write for each.
 	all, _, err := h.Writes(0)
 	kubetest.Must(h.t, err)
 	said := map[string]int{}

@@ -16,14 +16,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// isHeld: granted, and kept for about a day.
+// checkRetained returns an error unless a is allocated and retained for about a day.
 func isHeld(a *v1alpha1.Address) error {
 	until, err := time.Parse(time.RFC3339, a.Annotations[v1alpha1.AnnotationHeldUntil])
 	if err != nil {
 		return err
 	}
 	if left := time.Until(until); a.Spec.Phase != v1alpha1.AddressGranted || left < 23*time.Hour || left > 25*time.Hour {
-		return fmt.Errorf("phase %s, held for %s", a.Spec.Phase, left)
+		return fmt.Errorf("got phase %s and retention %s, want Allocated and about 24h", a.Spec.Phase, left)
 	}
 	return nil
 }
@@ -35,7 +35,7 @@ func notHeld(a *v1alpha1.Address) error {
 	return nil
 }
 
-// stray creates an Address without any trace of its LoadBalancer.
+// createOrphanedAddress creates an Address whose LoadBalancer does not exist.
 func (h *hub) stray(address, holder string) *v1alpha1.Address {
 	h.t.Helper()
 	a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: address}, Spec: v1alpha1.AddressSpec{
@@ -45,7 +45,8 @@ func (h *hub) stray(address, holder string) *v1alpha1.Address {
 	return a
 }
 
-// missing: an Address whose LoadBalancer is missing is kept for it, for a day or as long as a person says.
+// testOrphanedAddress checks that an Address whose LoadBalancer is missing is retained for a day,
+// unless an operator shortens that period.
 func missing(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.56/30")
@@ -55,7 +56,7 @@ func missing(h *hub) {
 	h.waitFor(l, "AddressGranted=True")
 	address := h.address(l)
 	h.change(l, func(o client.Object) { o.SetFinalizers([]string{"example.com/other"}) })
-	// Ours is put back as long as it lives.
+	// The manager restores its finalizer.
 	kubetest.Wait(h.t, h.API, l, "our finalizer", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Finalizers) != 2 {
 			return fmt.Errorf("finalizers %v", l.Finalizers)
@@ -70,13 +71,13 @@ func missing(h *hub) {
 	h.WaitDeleted(h.t, address)
 
 	stray := h.stray("192.0.2.59", "ghost")
-	kubetest.Wait(h.t, h.API, stray, "held", isHeld)
+	kubetest.Wait(h.t, h.API, stray, "retained", isHeld)
 	pool := h.newPool()
-	kubetest.Wait(h.t, h.API, pool, "a held address", func(p *v1alpha1.AddressPool) error {
+	kubetest.Wait(h.t, h.API, pool, "one orphaned address", func(p *v1alpha1.AddressPool) error {
 		if p.Status.Held != 1 {
-			return fmt.Errorf("held: %d", p.Status.Held)
+			return fmt.Errorf("got %d orphaned addresses", p.Status.Held)
 		}
-		if c := meta.FindStatusCondition(p.Status.Conditions, clusterv1.ConditionDegraded); c == nil || !strings.Contains(c.Message, "192.0.2.59 of missing/ghost") {
+		if c := meta.FindStatusCondition(p.Status.Conditions, clusterv1.ConditionDegraded); c == nil || !strings.Contains(c.Message, "192.0.2.59 for orphaned/ghost") {
 			return fmt.Errorf("condition %+v", c)
 		}
 		return condition(p.Status.Conditions, "Degraded=True/HolderMissing")
@@ -91,34 +92,34 @@ func missing(h *hub) {
 				return nil
 			}
 		}
-		return fmt.Errorf("none of %d", len(list.Items))
+		return fmt.Errorf("no match among %d events", len(list.Items))
 	})
 
-	// The LoadBalancer comes back, and has it.
+	// The recreated LoadBalancer gets the retained address.
 	ghost := h.loadBalancer("ghost", 80)
 	h.waitFor(ghost, "AddressGranted=True")
 	if addressOf(ghost) != stray.Name {
-		h.t.Errorf("it has %s", addressOf(ghost))
+		h.t.Errorf("got %s", addressOf(ghost))
 	}
-	kubetest.Wait(h.t, h.API, stray, "not held any more", notHeld)
-	kubetest.Wait(h.t, h.API, pool, "plain again", func(p *v1alpha1.AddressPool) error {
+	kubetest.Wait(h.t, h.API, stray, "no longer retained", notHeld)
+	kubetest.Wait(h.t, h.API, pool, "no longer degraded", func(p *v1alpha1.AddressPool) error {
 		if p.Status.Held != 0 {
-			return fmt.Errorf("held: %d", p.Status.Held)
+			return fmt.Errorf("got %d orphaned addresses", p.Status.Held)
 		}
 		return condition(p.Status.Conditions, "Degraded=False")
 	})
 
-	// A person knows that another will not come back.
+	// An operator ends the retention period early.
 	other := h.stray("192.0.2.58", "other")
-	kubetest.Wait(h.t, h.API, other, "held", isHeld)
+	kubetest.Wait(h.t, h.API, other, "retained", isHeld)
 	h.expire(other)
-	kubetest.Wait(h.t, h.API, other, "nothing noted", notHeld)
+	kubetest.Wait(h.t, h.API, other, "annotations removed", notHeld)
 	p.catchUp()
 	h.WaitDeleted(h.t, other)
 
-	// With its Tenant everything goes.
+	// Deleting the Tenant releases its orphaned addresses.
 	last := h.stray("192.0.2.57", "last")
-	kubetest.Wait(h.t, h.API, last, "held", isHeld)
+	kubetest.Wait(h.t, h.API, last, "retained", isHeld)
 	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = true })
 	h.Delete(h.t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}})
 	kubetest.Wait(h.t, h.API, last, "Releasing", isReleasing)

@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// takenAlong: what goes with clusterctl's word takes its address along, and nobody gets it here before a person says so.
+// testMovedAddress checks that the address of a LoadBalancer deleted by clusterctl move stays
+// reserved until an operator deletes the Address.
 func takenAlong(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.196/32")
@@ -28,7 +29,7 @@ func takenAlong(h *hub) {
 	h.WaitDeleted(h.t, l)
 	isMoved := func(a *v1alpha1.Address) error {
 		if a.Spec.Phase != v1alpha1.AddressMoved || len(a.Spec.Holders) != 1 || a.Spec.Holders[0].Name != "web" {
-			return fmt.Errorf("%s of %v", a.Spec.Phase, a.Spec.Holders)
+			return fmt.Errorf("got phase %s and holders %v", a.Spec.Phase, a.Spec.Holders)
 		}
 		return nil
 	}
@@ -41,20 +42,21 @@ func takenAlong(h *hub) {
 	h.waitFor(wish, "AddressGranted=False/AddressInUse")
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, address, "Moved", isMoved)
-	kubetest.Wait(h.t, h.API, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "without it", func(t *v1alpha1.Tenant) error {
+	kubetest.Wait(h.t, h.API, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "no addresses in use", func(t *v1alpha1.Tenant) error {
 		if t.Status.Usage == nil || t.Status.Usage.Addresses != 0 {
 			return fmt.Errorf("usage %+v", t.Status.Usage)
 		}
 		return nil
 	})
-	// What moved counts in the Tenant's bounds, so that nobody empties the pool by having one after the other move.
+	// Moved addresses count toward the quota, so that a tenant cannot exhaust the pool with repeated
+	// moves.
 	one := int32(1)
 	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) {
 		o.(*v1alpha1.Tenant).Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one}
 	})
 	h.waitFor(again, "AddressGranted=False/QuotaExceeded")
 	h.Delete(h.t, address)
-	poll.Eventually(h.t, soon, "one of them to be granted it", func(ctx ctx) error {
+	poll.Eventually(h.t, soon, "a pending LoadBalancer to get the address", func(ctx ctx) error {
 		for _, l := range []*clusterv1.LoadBalancer{again, wish} {
 			if err := h.API.Get(ctx, types.NamespacedName{Namespace: l.Namespace, Name: l.Name}, l); err != nil {
 				return err
@@ -63,6 +65,6 @@ func takenAlong(h *hub) {
 				return nil
 			}
 		}
-		return fmt.Errorf("neither")
+		return fmt.Errorf("neither LoadBalancer has address %s", address.Name)
 	})
 }

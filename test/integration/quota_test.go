@@ -10,7 +10,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// quota: a Tenant gets no more than it may, and more as soon as it may.
+// testAddressQuota checks that a Tenant's address quota is enforced and that raising it unblocks
+// allocation.
 func quota(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("192.0.2.88/29"), h.newClass())
@@ -32,7 +33,8 @@ func quota(h *hub) {
 	h.waitFor(second, "AddressGranted=True")
 }
 
-// overlap: the older pool keeps what two pools name; what is no address is said.
+// testPoolOverlap checks that the older of two pools keeps the addresses they share, and that
+// invalid pools and classes are reported.
 func overlap(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("192.0.2.96/30"))

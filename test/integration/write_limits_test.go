@@ -4,8 +4,8 @@ import (
 	"strings"
 )
 
-// calm holds that the manager wrote no more often to the namespaces of stories than their changes need: nothing that stands still, is refused or
-// is taken off by hand is written again and again. most are about twice as many writes as a busy machine has them, refused ones too.
+// checkWriteLimits detects reconcile loops by limiting the manager's writes, including rejected
+// ones, in each namespace. Set each limit to about twice the count seen on a busy machine.
 func (h *hub) calm(most map[string]int) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
@@ -25,7 +25,7 @@ func (h *hub) calm(most map[string]int) {
 	}
 	for story, n := range most {
 		if wrote[story] == 0 || wrote[story] > n {
-			h.t.Errorf("the manager wrote %d times in %s, not %d at most: %v", wrote[story], story, n, resources[story])
+			h.t.Errorf("the manager wrote %d times in namespace %s, want 1 to %d: %v", wrote[story], story, n, resources[story])
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// hold waits until an Address lists those holders.
+// waitForHolders waits until the named Address is allocated to the given holders.
 func (h *hub) hold(name, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: name}}, want, func(a *v1alpha1.Address) error {
@@ -18,7 +18,7 @@ func (h *hub) hold(name, want string) {
 			out = append(out, fmt.Sprintf("%s/%s %s", x.Namespace, x.Name, strings.Join(x.Ports, " ")))
 		}
 		if got := strings.Join(out, ", "); got != want || a.Spec.Phase != v1alpha1.AddressGranted {
-			return fmt.Errorf("%s by %s", a.Spec.Phase, got)
+			return fmt.Errorf("got phase %s and holders %s", a.Spec.Phase, got)
 		}
 		return nil
 	})

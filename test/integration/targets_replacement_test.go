@@ -12,8 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// exchanged: another LoadBalancer takes the place of a control plane's first one, over the same Machines. While both are there each holds a
-// Machine for itself, and one that is deleted waits for both; when the first one goes, its hooks go, and nothing of the second one's.
+// testLoadBalancerReplacement replaces a control plane LoadBalancer with another that selects the
+// same Machines. Each has its own hook on a Machine, and deleting one LoadBalancer must leave the
+// other's hooks in place.
 func exchanged(f *fleetOf) {
 	m, other := f.machine("a1", "prod"), f.machine("a2", "prod")
 	f.states("a1=active", "a2=active")
@@ -46,9 +47,9 @@ func exchanged(f *fleetOf) {
 	f.states("a1=active", "a2=active")
 
 	f.Delete(f.t, first)
-	f.until("the first LoadBalancer to go", func(ctx ctx) error {
+	f.until("the first LoadBalancer to be deleted", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(first), first); !apierrors.IsNotFound(err) {
-			return errors.Join(err, errors.New("it is there"))
+			return errors.Join(err, errors.New("the object still exists"))
 		}
 		return nil
 	})
@@ -66,22 +67,23 @@ func exchanged(f *fleetOf) {
 	f.states("a2=active")
 }
 
-// annotates waits until a Machine says by its annotation what it is to each LoadBalancer.
+// waitForMachineStatus waits until the Machine's status annotation equals want.
 func (f *fleetOf) annotates(m *unstructured.Unstructured, want string) {
 	f.t.Helper()
-	f.until(fmt.Sprintf("Machine %s to say %s", m.GetName(), want), func(ctx ctx) error {
+	f.until(fmt.Sprintf("Machine %s to have status annotation %s", m.GetName(), want), func(ctx ctx) error {
 		err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m)
 		if got := m.GetAnnotations()[lifecycle.StatusAnnotation]; err == nil && got != want {
-			err = fmt.Errorf("it says %s", got)
+			err = fmt.Errorf("got %s", got)
 		}
 		return err
 	})
 }
 
-// holders waits until a Machine is held for just these of the LoadBalancers api and next.
+// waitForHookOwners waits until the Machine has hooks for exactly the given LoadBalancers, out of
+// api and next.
 func (f *fleetOf) holders(m *unstructured.Unstructured, want ...string) {
 	f.t.Helper()
-	f.until(fmt.Sprintf("Machine %s to be held for %v", m.GetName(), want), func(ctx ctx) error {
+	f.until(fmt.Sprintf("Machine %s to have hooks for %v", m.GetName(), want), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
@@ -92,7 +94,7 @@ func (f *fleetOf) holders(m *unstructured.Unstructured, want ...string) {
 			}
 		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
-			return fmt.Errorf("it is held for %v: %v", got, m.GetAnnotations())
+			return fmt.Errorf("got hooks for %v: %v", got, m.GetAnnotations())
 		}
 		return nil
 	})

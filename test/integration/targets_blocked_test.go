@@ -16,7 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// takenName: where the TargetGroup can't be written, the LoadBalancer says so, and a hook goes all the same when its time has passed.
+// testTargetGroupNameConflict checks that a TargetGroup name conflict is reported and does not
+// prevent hook removal after maxWait.
 func takenName(f *fleetOf) {
 	f.states()
 	f.Delete(f.t, f.lb)
@@ -29,7 +30,7 @@ func takenName(f *fleetOf) {
 	m := f.machine("a1", "prod")
 	f.until("the Machine to be hooked", func(ctx ctx) error {
 		if has, err := f.hooked(ctx, m); err != nil || !has {
-			return errors.Join(err, errors.New("it is not"))
+			return errors.Join(err, errors.New("the hook is missing"))
 		}
 		return nil
 	})
@@ -44,8 +45,9 @@ func takenName(f *fleetOf) {
 	f.states("a2=active")
 }
 
-// unnamedCluster: a LoadBalancer that names no Cluster stands still while the one is paused whose Machines its targets are, though
-// all of these go, as a move to another hub has it; and beyond that, until others come.
+// testWithoutClusterName checks that a LoadBalancer without clusterName keeps its targets when
+// their Cluster is paused and all Machines disappear, as in clusterctl move. The targets stay until
+// new Machines appear.
 func unnamedCluster(f *fleetOf) {
 	f.change(f.lb, func(o client.Object) {
 		spec := &o.(*clusterv1.LoadBalancer).Spec
@@ -85,7 +87,7 @@ func unnamedCluster(f *fleetOf) {
 	f.followed("False/StandsStill")
 	f.places("a1=Serving", "a2=Serving")
 	pause(false)
-	says("none of their Machines is there")
+	says("all of their Machines are missing")
 	f.places("a1=Serving", "a2=Serving")
 	f.machine("a3", "prod")
 	f.states("a3=active")
@@ -93,14 +95,15 @@ func unnamedCluster(f *fleetOf) {
 	f.followed("True/AsExpected")
 }
 
-// unclearProxies: where it isn't known who sends to its Machines nothing is held, or let go.
+// testSyncBlocked checks that targets are not synced if the class is missing or a manually created
+// TargetGroup is labeled for the LoadBalancer.
 func unclearProxies(f *fleetOf) {
 	other := &fleetOf{hub: f.hub, proxy: f.proxy, lb: &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "other"}, Spec: *f.lb.Spec.DeepCopy()}}
-	other.lb.Spec.ClassName = "nobodys"
+	other.lb.Spec.ClassName = "nonexistent"
 	f.Create(f.t, other.lb)
 	other.followed("False/ClassNotFound")
 	if slices.Contains(other.lb.Finalizers, clusterv1.MembersFinalizer) {
-		f.t.Errorf("it is held by %v", other.lb.Finalizers)
+		f.t.Errorf("got finalizers %v, want no target cleanup finalizer", other.lb.Finalizers)
 	}
 	f.Delete(f.t, other.lb)
 	f.WaitDeleted(f.t, other.lb)
@@ -112,8 +115,8 @@ func unclearProxies(f *fleetOf) {
 	f.followed("True/AsExpected")
 }
 
-// rightsTaken: where the manager may not read Machines any more, it says so and leaves all as it is; a deletion waits, and goes on once
-// it may again.
+// testMachineRBACRevoked checks that the manager leaves targets and hooks unchanged while it cannot
+// read Machines, and resumes afterwards.
 func rightsTaken(f *fleetOf) {
 	m := f.machine("a1", "prod")
 	f.machine("a2", "prod")
@@ -128,9 +131,9 @@ func rightsTaken(f *fleetOf) {
 	f.change(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/NotInstalled") // of the new generation
+	f.followed("False/NotInstalled") // wait for the new generation
 	if still, err := f.hooked(f.t.Context(), m); err != nil || !still {
-		f.t.Errorf("Machine %s isn't held: %v, %v", m.GetName(), m.GetAnnotations(), err)
+		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}
 	f.places("a1=Serving", "a2=Serving")
 	f.Create(f.t, &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: b.Name}, RoleRef: b.RoleRef, Subjects: b.Subjects})

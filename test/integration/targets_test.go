@@ -21,19 +21,21 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// machineFinalizer is Cluster API's: a test takes it off in Cluster API's place, once no hook holds the Machine.
+// machineFinalizer is Cluster API's finalizer. Tests remove it themselves because no Cluster API
+// controllers run.
 const machineFinalizer = "machine.cluster.x-k8s.io"
 
-// fleetOf is a namespace of no Tenant with a Cluster, a LoadBalancer of its control plane and one proxy.
+// targetFixture is a LoadBalancer and an optional fake proxy in a namespace that belongs to no
+// Tenant.
 type fleetOf struct {
 	*hub
 	proxy *standin
 	lb    *clusterv1.LoadBalancer
-	// next address of a Machine.
+	// lastOctet is the last octet of the most recently assigned Machine or Node address.
 	next int
 }
 
-// TestMembers has Machines of Cluster API's own kind come and go behind LoadBalancers, with the rights that the roles give.
+// TestTargetLifecycle tests Machines and Nodes as targets, with the production RBAC rules.
 func TestMembers(t *testing.T) {
 	t.Parallel()
 	whole := newHub(t)
@@ -42,23 +44,23 @@ func TestMembers(t *testing.T) {
 	}
 	whole.InstallClusterAPIKinds(t, "Cluster", "Machine")
 	whole.name = "rollout"
-	// Stories that have the manager restart come first: another one serves the others.
+	// Scenarios that restart the manager run first. The rest share the last manager.
 	restart := whole.restarting(whole.manager(app.LeaderElection{}))
 	rollout(whole.fleet("192.0.2.0/30"), restart)
-	t.Run("byservice", func(t *testing.T) {
-		machinesByService(&hub{Cluster: whole.Cluster, t: t, name: "byservice"}, restart)
+	t.Run("service-backend", func(t *testing.T) {
+		machinesByService(&hub{Cluster: whole.Cluster, t: t, name: "service-backend"}, restart)
 	})
-	t.Run("byothers", func(t *testing.T) {
-		machinesOfOthers(&hub{Cluster: whole.Cluster, t: t, name: "byothers"}, restart)
+	t.Run("external-backend", func(t *testing.T) {
+		machinesOfOthers(&hub{Cluster: whole.Cluster, t: t, name: "external-backend"}, restart)
 	})
-	t.Run("before", func(t *testing.T) { machinesBefore(&hub{Cluster: whole.Cluster, t: t, name: "before"}) })
+	t.Run("readiness", func(t *testing.T) { machinesBefore(&hub{Cluster: whole.Cluster, t: t, name: "readiness"}) })
 	for i, story := range []struct {
 		name string
 		tell func(*fleetOf)
 	}{
-		{"drained", drainedMachine}, {"paused", pausedCluster}, {"deleted", deletedLoadBalancer}, {"stripped", strippedHook},
-		{"selectors", machineSelectors}, {"maxwait", maxWait}, {"leaving", leavingCluster}, {"taken", takenName}, {"unnamed", unnamedCluster}, {"unclear", unclearProxies}, {"exchanged", exchanged},
-		{"hooktypes", hookTypes}, {"leavingplane", leavingControlPlane},
+		{"drained", drainedMachine}, {"paused", pausedCluster}, {"deleted", deletedLoadBalancer}, {"hook-removed", strippedHook},
+		{"selectors", machineSelectors}, {"maxwait", maxWait}, {"cluster-deleted", leavingCluster}, {"name-conflict", takenName}, {"no-cluster-name", unnamedCluster}, {"sync-blocked", unclearProxies}, {"replacement", exchanged},
+		{"hooktypes", hookTypes}, {"control-plane-deleted", leavingControlPlane},
 	} {
 		t.Run(story.name, func(t *testing.T) {
 			h := &hub{Cluster: whole.Cluster, t: t, name: story.name}
@@ -68,36 +70,37 @@ func TestMembers(t *testing.T) {
 	for i, story := range []struct {
 		name string
 		tell func(*fleetOf)
-	}{{"nodes", nodesBehind}, {"nodeswrong", wrongNodes}, {"turned", turnedToNodes}} {
+	}{{"nodes", nodesBehind}, {"invalid-node-spec", wrongNodes}, {"kind-switch", turnedToNodes}} {
 		t.Run(story.name, func(t *testing.T) {
 			h, addresses := &hub{Cluster: whole.Cluster, t: t, name: story.name}, fmt.Sprintf("192.0.2.%d/30", 200+4*i)
-			if story.name == "turned" {
+			if story.name == "kind-switch" {
 				story.tell(h.fleet(addresses))
 			} else {
 				story.tell(h.nodesOf(addresses))
 			}
 		})
 	}
-	t.Run("nodesbyservice", func(t *testing.T) {
-		nodesByService(&hub{Cluster: whole.Cluster, t: t, name: "nodesbyservice"})
+	t.Run("node-service-backend", func(t *testing.T) {
+		nodesByService(&hub{Cluster: whole.Cluster, t: t, name: "node-service-backend"})
 	})
 	if !t.Failed() {
-		whole.calm(map[string]int{"paused": 130, "selectors": 300, "taken": 150, "stripped": 110})
+		whole.calm(map[string]int{"paused": 130, "selectors": 300, "name-conflict": 150, "hook-removed": 110})
 		whole.rightsAreUsed("fairlead-members")
 		whole.rightsAreUsed("fairlead-nodes")
 	}
-	// The last, for what the manager does for the others is refused meanwhile.
-	t.Run("rights", func(t *testing.T) {
-		h := &hub{Cluster: whole.Cluster, t: t, name: "rights"}
+	// These run last because they revoke permissions that the other scenarios need.
+	t.Run("machine-rbac", func(t *testing.T) {
+		h := &hub{Cluster: whole.Cluster, t: t, name: "machine-rbac"}
 		rightsTaken(h.fleet("192.0.2.128/30"))
 	})
-	t.Run("noderights", func(t *testing.T) {
-		h := &hub{Cluster: whole.Cluster, t: t, name: "noderights"}
+	t.Run("node-rbac", func(t *testing.T) {
+		h := &hub{Cluster: whole.Cluster, t: t, name: "node-rbac"}
 		nodeRightsTaken(h.nodesOf("192.0.2.132/30"))
 	})
 }
 
-// fleet sets the scene: the Cluster names the LoadBalancer, which has a Cluster's name and no selector.
+// newMachineFixture creates a proxy, a Cluster and its control plane LoadBalancer, which has no
+// selector.
 func (h *hub) fleet(addresses string, change ...func(*clusterv1.LoadBalancer)) *fleetOf {
 	h.t.Helper()
 	pool := h.newPool(addresses)
@@ -119,7 +122,7 @@ func (h *hub) fleet(addresses string, change ...func(*clusterv1.LoadBalancer)) *
 	return f
 }
 
-// until has the proxy apply and report again and again until f returns nil.
+// eventually polls check until it returns nil, and syncs the fake proxy before each attempt.
 func (f *fleetOf) until(what string, check func(ctx) error) {
 	f.t.Helper()
 	poll.Eventually(f.t, 4*soon, what, func(ctx ctx) error {
@@ -142,7 +145,7 @@ func (f *fleetOf) newMachine(name, cluster string) *unstructured.Unstructured {
 	return m
 }
 
-// machine makes one of a Cluster, with an address.
+// createMachine creates a control plane Machine with an address.
 func (f *fleetOf) machine(name, cluster string) *unstructured.Unstructured {
 	f.t.Helper()
 	m := f.newMachine(name, cluster)
@@ -151,7 +154,7 @@ func (f *fleetOf) machine(name, cluster string) *unstructured.Unstructured {
 	return m
 }
 
-// addressed gives a Machine its address, as its provider does after a while.
+// assignAddress sets the Machine's address, as an infrastructure provider would.
 func (f *fleetOf) addressed(m *unstructured.Unstructured) {
 	f.t.Helper()
 	f.next++
@@ -167,7 +170,7 @@ func (f *fleetOf) addressed(m *unstructured.Unstructured) {
 	})
 }
 
-// states waits until the LoadBalancer's targets are in these states, name=state each, and none else is there.
+// waitForStates waits until the LoadBalancer's status lists exactly the given "name=state" targets.
 func (f *fleetOf) states(want ...string) {
 	f.t.Helper()
 	f.until("targets "+strings.Join(want, " "), func(ctx ctx) error { return f.has(ctx, want...) })
@@ -185,12 +188,12 @@ func (f *fleetOf) has(ctx ctx, want ...string) error {
 		}
 	}
 	if !slices.Equal(got, want) || !slices.Equal(active, f.lb.Status.ActiveTargets) || f.lb.Status.Members != fmt.Sprintf("%d/%d", len(active), len(want)) {
-		return fmt.Errorf("%v, active %v, members %s: %+v", got, f.lb.Status.ActiveTargets, f.lb.Status.Members, f.lb.Status)
+		return fmt.Errorf("got targets %v, active %v, summary %s: %+v", got, f.lb.Status.ActiveTargets, f.lb.Status.Members, f.lb.Status)
 	}
 	return nil
 }
 
-// placed are the targets of the TargetGroup, by name.
+// groupTargets returns the targets of the generated TargetGroup by name.
 func (f *fleetOf) placed(ctx ctx) (map[string]v1alpha1.Target, error) {
 	g := &v1alpha1.TargetGroup{}
 	if err := f.API.Get(ctx, client.ObjectKey{Namespace: f.name, Name: f.lb.Name + "-members-0"}, g); err != nil {
@@ -203,10 +206,11 @@ func (f *fleetOf) placed(ctx ctx) (map[string]v1alpha1.Target, error) {
 	return out, nil
 }
 
-// places waits until the TargetGroup has just these targets, name=state each.
+// waitForGroupTargets waits until the generated TargetGroup has exactly the given "name=state"
+// targets.
 func (f *fleetOf) places(want ...string) {
 	f.t.Helper()
-	f.until("placed "+strings.Join(want, " "), func(ctx ctx) error {
+	f.until("TargetGroup targets "+strings.Join(want, " "), func(ctx ctx) error {
 		have, err := f.placed(ctx)
 		if err != nil {
 			return err
@@ -216,7 +220,7 @@ func (f *fleetOf) places(want ...string) {
 			got = append(got, name+"="+string(have[name].State))
 		}
 		if !slices.Equal(got, want) {
-			return fmt.Errorf("it has %v", got)
+			return fmt.Errorf("got %v", got)
 		}
 		return nil
 	})
@@ -227,25 +231,25 @@ func (f *fleetOf) hooked(ctx ctx, m *unstructured.Unstructured) (bool, error) {
 	return lifecycle.Hooked(m.GetAnnotations(), f.lb.Name), err
 }
 
-// unhooks waits until a Machine is held no longer.
 func (f *fleetOf) unhooks(m *unstructured.Unstructured) {
 	f.t.Helper()
-	f.until("the hook of "+m.GetName()+" to be lifted", func(ctx ctx) error {
+	f.until("the hook of "+m.GetName()+" to be removed", func(ctx ctx) error {
 		if still, err := f.hooked(ctx, m); err != nil || still {
-			return errors.Join(err, fmt.Errorf("hooked: %v", m.GetAnnotations()))
+			return errors.Join(err, fmt.Errorf("got annotations %v", m.GetAnnotations()))
 		}
 		return nil
 	})
 }
 
-// collect lets a Machine go as Cluster API does.
+// finalize completes a Machine's deletion, as Cluster API would.
 func (f *fleetOf) collect(m *unstructured.Unstructured) {
 	f.t.Helper()
 	f.change(m, func(o client.Object) { o.SetFinalizers(nil) })
 	f.WaitDeleted(f.t, m)
 }
 
-// held waits until the manager has heard that the proxy has connections to a Machine that is to leave, and finds it held.
+// waitForDeletionBlocked waits until a deleted Machine is draining open connections, and checks
+// that it still has its hook.
 func (f *fleetOf) held(m *unstructured.Unstructured) {
 	f.t.Helper()
 	f.until("Machine "+m.GetName()+" to wait for the proxy", func(ctx ctx) error {
@@ -260,11 +264,12 @@ func (f *fleetOf) held(m *unstructured.Unstructured) {
 		return fmt.Errorf("%+v", f.lb.Status.Targets)
 	})
 	if still, err := f.hooked(f.t.Context(), m); err != nil || !still || m.GetAnnotations()[lifecycle.StatusAnnotation] != string(lifecycle.Removing) {
-		f.t.Errorf("Machine %s isn't held: %v, %v", m.GetName(), m.GetAnnotations(), err)
+		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}
 }
 
-// says waits for conditions of the LoadBalancer's present generation.
+// waitForConditions waits until the LoadBalancer has the given conditions for its current
+// generation.
 func (f *fleetOf) says(wants ...string) {
 	f.t.Helper()
 	f.until(strings.Join(wants, ", "), func(ctx ctx) error {
@@ -276,21 +281,21 @@ func (f *fleetOf) says(wants ...string) {
 				return err
 			}
 			if c := meta.FindStatusCondition(f.lb.Status.Conditions, strings.Split(want, "=")[0]); c.ObservedGeneration != f.lb.Generation {
-				return fmt.Errorf("%s speaks of generation %d, not %d", c.Type, c.ObservedGeneration, f.lb.Generation)
+				return fmt.Errorf("condition %s has observedGeneration %d, want %d", c.Type, c.ObservedGeneration, f.lb.Generation)
 			}
 		}
 		return nil
 	})
 }
 
-// followed waits for the condition TargetsFollowed.
+// waitForSynced waits until the TargetsSynced condition matches want ("Status/Reason").
 func (f *fleetOf) followed(want string) {
 	f.t.Helper()
 	f.says(clusterv1.ConditionTargetsFollowed + "=" + want)
 }
 
-// rollout: a control plane of three is replaced Machine by Machine. Each is held until the proxy has said that its connections
-// ended; one of them across a restart of the manager.
+// testRollout replaces three control plane Machines one at a time. Each keeps its hook until the
+// proxy reports no open connections. The manager restarts during the second drain.
 func rollout(f *fleetOf, restart func(meanwhile func())) {
 	one := f.newMachine("a1", "prod")
 	f.Create(f.t, one)
@@ -300,7 +305,7 @@ func rollout(f *fleetOf, restart func(meanwhile func())) {
 	f.states("a1=active", "a2=active", "a3=active")
 	f.says("Programmed=True", "Degraded=False")
 	if f.lb.Status.TargetKind != "Machine.cluster.x-k8s.io" || !strings.Contains(f.lb.Status.TargetSelector, lifecycle.NameLabel+"=api") {
-		f.t.Errorf("targets are %s by %s", f.lb.Status.TargetKind, f.lb.Status.TargetSelector)
+		f.t.Errorf("unexpected targetKind %s or targetSelector %s", f.lb.Status.TargetKind, f.lb.Status.TargetSelector)
 	}
 	for i, m := range old {
 		if still, err := f.hooked(f.t.Context(), m); err != nil || !still || m.GetLabels()[lifecycle.NameLabel] != "api" {
@@ -330,14 +335,14 @@ func rollout(f *fleetOf, restart func(meanwhile func())) {
 		f.unhooks(m)
 		have, err := f.placed(f.t.Context())
 		if err != nil || have[m.GetName()].State != v1alpha1.TargetDraining || m.GetAnnotations()[lifecycle.StatusAnnotation] != string(lifecycle.Removed) {
-			f.t.Errorf("Machine %s goes as %+v, %v: %v", m.GetName(), have[m.GetName()], m.GetAnnotations(), err)
+			f.t.Errorf("Machine %s has target %+v and annotations %v, want Draining and removed (error: %v)", m.GetName(), have[m.GetName()], m.GetAnnotations(), err)
 		}
 		f.collect(m)
 	}
 	f.states("b1=active", "b2=active", "b3=active")
 	f.places("b1=Serving", "b2=Serving", "b3=Serving")
 
-	// "A Machine of the same name again" is another one.
+	// A Machine that is recreated with the same name is a new target.
 	again := &unstructured.Unstructured{}
 	again.SetGroupVersionKind(one.GroupVersionKind())
 	again.SetNamespace(f.name)
@@ -352,7 +357,8 @@ func rollout(f *fleetOf, restart func(meanwhile func())) {
 	}
 }
 
-// pausedCluster: nothing moves while the Cluster is paused, though a Machine be deleted, even for good.
+// testPausedCluster checks that targets and hooks do not change while the Cluster is paused, even
+// if Machines are deleted.
 func pausedCluster(f *fleetOf) {
 	m, lost := f.machine("a1", "prod"), f.machine("a2", "prod")
 	f.states("a1=active", "a2=active")
@@ -386,7 +392,8 @@ func pausedCluster(f *fleetOf) {
 	f.says("Degraded=True/NoTargets")
 }
 
-// deletedLoadBalancer: one that is being deleted holds no Machine, whoever is connected; nor does one whose finalizer is taken off.
+// testLoadBalancerDeletion checks that deleting a LoadBalancer removes its hooks even if
+// connections are open.
 func deletedLoadBalancer(f *fleetOf) {
 	m, other := f.machine("a1", "prod"), f.machine("a2", "prod")
 	f.states("a1=active", "a2=active")
@@ -395,21 +402,22 @@ func deletedLoadBalancer(f *fleetOf) {
 	f.held(m)
 	f.Delete(f.t, f.lb)
 	f.unhooks(m)
-	f.until("the LoadBalancer to be gone, and what was made for it", func(ctx ctx) error {
+	f.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
 		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-members-0"}}} {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
-				return errors.Join(err, fmt.Errorf("%T is there", o))
+				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}
 		}
 		return nil
 	})
 	f.unhooks(other)
 	if a := other.GetAnnotations(); a[lifecycle.StatusAnnotation] != "" || a[lifecycle.NameAnnotation] != "" {
-		f.t.Errorf("it keeps %v", a)
+		f.t.Errorf("leftover annotations: %v", a)
 	}
 }
 
-// strippedHook: a hook that somebody takes off comes back, but not to a Machine that is being deleted, which is drained all the same.
+// testHookRemovedManually checks that a manually removed hook is restored unless the Machine is
+// being deleted. Such a Machine is still drained.
 func strippedHook(f *fleetOf) {
 	m := f.machine("a1", "prod")
 	f.machine("a2", "prod")
@@ -419,7 +427,7 @@ func strippedHook(f *fleetOf) {
 	strip()
 	f.until("the hook to be back", func(ctx ctx) error {
 		if has, err := f.hooked(ctx, m); err != nil || !has {
-			return errors.Join(err, errors.New("it is not"))
+			return errors.Join(err, errors.New("the hook is missing"))
 		}
 		return nil
 	})
@@ -437,8 +445,8 @@ func strippedHook(f *fleetOf) {
 	f.places("a2=Serving")
 }
 
-// machineSelectors: a selector that matches nothing, everything, or another Cluster's Machines has its condition, and none gets traffic by mistake;
-// so has a kind of targets that there is not.
+// testMachineSelectors checks that bad selectors and unknown target kinds are reported and never
+// send traffic to the wrong Machines.
 func machineSelectors(f *fleetOf) {
 	f.Create(f.t, f.newCluster("other", nil))
 	first := f.machine("a1", "prod")
@@ -484,7 +492,7 @@ func machineSelectors(f *fleetOf) {
 		f.t.Errorf("another Cluster's Machine has %v, %v", foreign.GetAnnotations(), err)
 	}
 
-	// A kind that there is not.
+	// An unknown target kind leaves targets and hooks unchanged.
 	f.change(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.TargetKind = &clusterv1.KindReference{APIGroup: "cluster.x-k8s.io", Kind: "Moose"}
 	})
@@ -493,14 +501,14 @@ func machineSelectors(f *fleetOf) {
 	f.states("a1=active")
 	f.places("a1=Serving")
 	if has, err := f.hooked(f.t.Context(), first); err != nil || !has {
-		f.t.Errorf("Machine a1 isn't held: %v, %v", first.GetAnnotations(), err)
+		f.t.Errorf("Machine a1 has no hook: %v, %v", first.GetAnnotations(), err)
 	}
 	selects(nil, "prod")
 	f.followed("True/AsExpected")
 	f.states("a1=active", "a4=active")
 }
 
-// maxWait: a Machine isn't held for longer than maxWait, where the policy is Release.
+// testMaxWait checks that the Release policy removes the hook when maxWait expires.
 func maxWait(f *fleetOf) {
 	m := f.machine("a1", "prod")
 	f.machine("a2", "prod")
@@ -513,7 +521,8 @@ func maxWait(f *fleetOf) {
 	f.places("a1=Draining", "a2=Serving")
 }
 
-// leavingCluster: a Cluster that is being deleted waits for nobody.
+// testClusterDeletion checks that hooks are removed without waiting for a drain when the Cluster is
+// being deleted.
 func leavingCluster(f *fleetOf) {
 	m := f.machine("a1", "prod")
 	f.states("a1=active")

@@ -13,7 +13,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// object is one of a kind that isn't ours.
 func object(version, kind, namespace, name string, fields map[string]any) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{Object: fields}
 	u.SetAPIVersion(version)
@@ -23,7 +22,8 @@ func object(version, kind, namespace, name string, fields map[string]any) *unstr
 	return u
 }
 
-// machines: a silent proxy whose Machine is gone is fenced, where another serves; no other is.
+// testProxyFencing checks that a proxy is fenced only if its Lease has expired and its Machine no
+// longer exists.
 func machines(h *hub) {
 	h.proxyLease = 10 * renewEvery
 	h.manager(app.LeaderElection{})
@@ -40,7 +40,7 @@ func machines(h *hub) {
 		s.catchUp()
 		look(s)
 	}
-	there.rest() // both fall silent
+	there.rest() // let both Leases expire
 	gone.rest()
 	h.Create(h.t, object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", "machines.cluster.x-k8s.io", map[string]any{
 		"metadata": map[string]any{"annotations": map[string]any{"api-approved.kubernetes.io": "https://github.com/kubernetes-sigs/cluster-api"}},
@@ -58,7 +58,7 @@ func machines(h *hub) {
 		}
 		return nil
 	}
-	// One is looked at after the other: when the last is fenced, the others were seen.
+	// Proxies are reconciled in order, so the first two have been evaluated once the last is fenced.
 	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: gone.name}}
 	poll.Eventually(h.t, soon, "a proxy without its Machine to be fenced", func(ctx ctx) error {
 		look(there)

@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// nameTaken: a Service of somebody else is left as it is, and gets none of a tenant's targets.
+// testServiceNameConflict checks that the Service backend neither modifies nor adds endpoints to an
+// existing Service with the same name.
 func nameTaken(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.Create(h.t, h.newServiceClass("ClusterIP"))
@@ -28,7 +29,7 @@ func nameTaken(h *hub) {
 	h.endpoints("web")
 	kubetest.Wait(h.t, h.API, s, "untouched", func(s *corev1.Service) error {
 		if s.ResourceVersion != version {
-			return fmt.Errorf("at %s, was %s", s.ResourceVersion, version)
+			return fmt.Errorf("resourceVersion = %s, want %s", s.ResourceVersion, version)
 		}
 		return nil
 	})
@@ -36,30 +37,31 @@ func nameTaken(h *hub) {
 	h.WaitDeleted(h.t, l)
 	kubetest.Wait(h.t, h.API, s, "untouched", func(s *corev1.Service) error {
 		if s.ResourceVersion != version {
-			return fmt.Errorf("at %s, was %s", s.ResourceVersion, version)
+			return fmt.Errorf("resourceVersion = %s, want %s", s.ResourceVersion, version)
 		}
 		return nil
 	})
 
-	// A name that no Service can have, of type ClusterIP: its addresses are the Service's own.
+	// A LoadBalancer works even if its name is not a valid Service name.
 	odd := h.loadBalancer("9.web", 80)
 	h.waitFor(odd, "Programmed=True", "Ready=True")
 	if addressOf(odd) == "" {
-		h.t.Error("it has no address")
+		h.t.Error("LoadBalancer has no address")
 	}
-	// What the API server refuses is said.
+	// The status reports when the API server rejects the Service.
 	v6 := h.newLoadBalancer("v6", 80)
 	v6.Spec.IPFamilies = []clusterv1.IPFamily{clusterv1.IPv6}
 	h.Create(h.t, v6)
 	h.waitFor(v6, "AddressGranted=False/ServiceRefused", "Ready=False/ServiceRefused")
-	// Nothing is neglected that would be unsafe.
+	// A ClusterIP Service cannot enforce sourceRanges, so the LoadBalancer is rejected.
 	closed := h.newLoadBalancer("closed", 80)
 	closed.Spec.SourceRanges = []string{"198.51.100.0/24"}
 	h.Create(h.t, closed)
 	h.waitFor(closed, "Accepted=False/NotSupported", "Ready=False/NotSupported")
 }
 
-// technology: a class that comes to serve otherwise takes its LoadBalancers along, there and back.
+// testBackendSwitch checks that LoadBalancers migrate when their class switches from proxies to
+// Services and back.
 func technology(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.224/30")
@@ -81,13 +83,13 @@ func technology(h *hub) {
 			return err
 		}
 		if addressOf(l) != s.Spec.ClusterIP {
-			return fmt.Errorf("at %q, not %s", addressOf(l), s.Spec.ClusterIP)
+			return fmt.Errorf("got address %q, want %s", addressOf(l), s.Spec.ClusterIP)
 		}
 		return condition(l.Status.Conditions, "Ready=True")
 	})
 	p.catchUp()
 	h.WaitDeleted(h.t, address)
-	// Suspended, it keeps the Service and gets nothing.
+	// Suspending the Tenant keeps the Service but removes its endpoints.
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	h.change(tenant, func(client.Object) { tenant.Spec.Suspend = true })
 	h.waitFor(l, "Accepted=False/Suspended")
@@ -103,14 +105,15 @@ func technology(h *hub) {
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, l, "served by proxies", func(l *clusterv1.LoadBalancer) error {
 		if !strings.HasPrefix(addressOf(l), "192.0.2.") {
-			return fmt.Errorf("at %s", addressOf(l))
+			return fmt.Errorf("got address %s", addressOf(l))
 		}
 		return condition(l.Status.Conditions, "Programmed=True")
 	})
 	h.endpoints("web")
 }
 
-// serviceQuota: Services count with what the ledger grants.
+// testServiceQuota checks that LoadBalancers of the Service and proxy backends count toward the
+// same quota.
 func serviceQuota(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stageQuota("192.0.2.228/30", 2)
@@ -132,7 +135,7 @@ func serviceQuota(h *hub) {
 	h.waitFor(other, "AddressGranted=True")
 }
 
-// stageQuota is a Tenant that may have so many LoadBalancers, with a class of either kind.
+// setupQuota creates a Tenant with a LoadBalancer quota, a proxy class and a Service class.
 func (h *hub) stageQuota(addresses string, loadBalancers int32) {
 	h.t.Helper()
 	proxies := h.newClass()

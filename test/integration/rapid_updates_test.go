@@ -10,8 +10,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// changing checks that rate limiting does not lose the last of many rapid changes. The rate itself
-// depends on the speed of the machine, so only the unit tests of throttle.FairQueue check it, on a fake clock.
+// testRapidUpdates checks that rate limiting does not lose the last of many rapid changes. The rate
+// itself depends on the speed of the machine, so only the unit tests of throttle.FairQueue check
+// it, on a fake clock.
 func changing(h *hub) {
 	const changes = 60
 	h.manager(app.LeaderElection{})

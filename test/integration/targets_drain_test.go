@@ -11,8 +11,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// drainedMachine: a person drains a Machine by the TargetGroup that it stands in. It takes no new connection, that is waited for and
-// ends, the manager doesn't take it back, and an undo does. While the Cluster is paused it is turned down.
+// testDrainCommand checks that the CLI can drain a Machine, wait for the drain and undo it, and
+// that it rejects a drain while the Cluster is paused.
 func drainedMachine(f *fleetOf) {
 	f.machine("a1", "prod")
 	f.machine("a2", "prod")
@@ -40,17 +40,17 @@ func drainedMachine(f *fleetOf) {
 	}
 	d := plan()
 	if d.Refuse() || len(d.LoadBalancers) != 1 || d.LoadBalancers[0].Name != "api" || d.LoadBalancers[0].Before != 2 || d.LoadBalancers[0].After != 1 {
-		f.t.Errorf("planned %+v", d)
+		f.t.Errorf("unexpected drain plan: %+v", d)
 	}
 	f.proxy.busy = map[string]int64{"a1": 2}
 	if _, err := hub.DrainTargets(f.t.Context(), targets, false); err != nil {
 		f.t.Fatal(err)
 	}
 	f.states("a1=disabling", "a2=active")
-	// Follow as the command does, while the proxy says what it says.
+	// follow polls the drain's progress, as the CLI does, until it contains the given text.
 	follow := func(until string) {
 		f.t.Helper()
-		f.until("the drain to say "+until, func(ctx ctx) error {
+		f.until("the drain to report "+until, func(ctx ctx) error {
 			once, stop := context.WithCancel(ctx)
 			defer stop()
 			if err := d.Follow(once, hub, targets, soon, func(*cli.Drain) { stop() }); err != nil {
@@ -64,7 +64,7 @@ func drainedMachine(f *fleetOf) {
 	}
 	follow("Draining a1: 2 open connections")
 	f.proxy.busy = nil
-	follow("Drained every proxy has let go")
+	follow("Drained no proxy has open connections")
 	f.states("a1=disabled", "a2=active")
 	f.places("a1=Draining", "a2=Serving")
 	if still, err := hub.DrainTargets(f.t.Context(), targets, true); err != nil || still != "" {
@@ -78,7 +78,7 @@ func drainedMachine(f *fleetOf) {
 			f.t.Error(err)
 		}
 	})
-	if d := plan(); !d.Refuse() || !strings.Contains(d.Message, "Machine a1: its Cluster is paused") {
-		f.t.Errorf("paused: %+v", d)
+	if d := plan(); !d.Refuse() || !strings.Contains(d.Message, "Machine a1: the Machine's Cluster is paused") {
+		f.t.Errorf("drain plan for a paused Cluster = %+v, want it rejected", d)
 	}
 }

@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// planeOf is a Cluster, and the LoadBalancer of its control plane on an address; "": any.
+// newClusterWithLoadBalancer returns a Cluster and its control plane LoadBalancer, which requests
+// address unless it is empty.
 func (m *managed) planeOf(name, address string) (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: name}, Spec: clusterv1.LoadBalancerSpec{
 		Role: clusterv1.RoleControlPlane, ClassName: m.elsewhere.name, ClusterName: name, Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
@@ -28,7 +29,7 @@ func (m *managed) planeOf(name, address string) (*unstructured.Unstructured, *cl
 	return m.newCluster(name, nil), l
 }
 
-// servedAt waits until a LoadBalancer is served on an address, or on any.
+// waitForProgrammed waits until l is programmed on address. An empty address matches any.
 func (m *managed) servedAt(l *clusterv1.LoadBalancer, address string) {
 	m.t.Helper()
 	m.until("LoadBalancer "+l.Name+" to be served", func(ctx ctx) error {
@@ -36,13 +37,13 @@ func (m *managed) servedAt(l *clusterv1.LoadBalancer, address string) {
 			return err
 		}
 		if at := addressOf(l); at == "" || address != "" && at != address {
-			return fmt.Errorf("it is on %q", at)
+			return fmt.Errorf("got address %q", at)
 		}
 		return condition(l.Status.Conditions, "Programmed=True")
 	})
 }
 
-// ended deletes a Cluster and its LoadBalancer, and waits until that is gone.
+// deleteCluster deletes a Cluster and its LoadBalancer and waits for the LoadBalancer to disappear.
 func (m *managed) ended(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.Delete(m.t, c)
@@ -52,8 +53,9 @@ func (m *managed) ended(c *unstructured.Unstructured, l *clusterv1.LoadBalancer)
 	})
 }
 
-// unwritten: while a Cluster's endpoint can't be written its LoadBalancer comes to another address. The Cluster gets that, and not
-// the one that was generated for it and never reached it.
+// testAddressChangeBeforePublish changes a LoadBalancer's address while an admission policy blocks
+// updates to the Cluster. The Cluster must get the new address, not the old one from the generated
+// ClusterEndpoint.
 func (m *managed) unwritten() {
 	m.t.Helper()
 	var free []string
@@ -73,10 +75,10 @@ func (m *managed) unwritten() {
 	m.Create(m.t, policy, object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", "", "no-endpoint", map[string]any{"spec": map[string]any{
 		"policyName": "no-endpoint", "validationActions": []any{"Deny"},
 	}}))
-	poll.Eventually(m.t, soon, "the Cluster's endpoint to be refused", func(ctx ctx) error {
+	poll.Eventually(m.t, soon, "the admission policy to take effect", func(ctx ctx) error {
 		p := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"controlPlaneEndpoint":{"host":"192.0.2.1","port":6443}}}`))
 		if err := m.API.Patch(ctx, c.DeepCopy(), p, client.DryRunAll); !apierrors.IsInvalid(err) {
-			return fmt.Errorf("it says %v", err)
+			return fmt.Errorf("got error %v, want Invalid", err)
 		}
 		return nil
 	})
@@ -100,7 +102,8 @@ func (m *managed) unwritten() {
 	m.ended(c, l)
 }
 
-// served has a LoadBalancer served while its Cluster is paused, which so hasn't its endpoint yet.
+// createPausedCluster creates a paused Cluster whose LoadBalancer is programmed but not yet
+// published.
 func (m *managed) served() (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	c, l := m.planeOf("served", "")
@@ -111,25 +114,26 @@ func (m *managed) served() (*unstructured.Unstructured, *clusterv1.LoadBalancer)
 	return c, l
 }
 
-// waitsFor waits until a LoadBalancer's endpoint is pending for a reason.
+// waitForPublishPending waits until EndpointPublished is Pending with a message that contains why.
 func (m *managed) waitsFor(l *clusterv1.LoadBalancer, why string) {
 	m.t.Helper()
-	kubetest.Wait(m.t, m.API, l, "to wait, for "+why, func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(m.t, m.API, l, "endpoint pending with message: "+why, func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, why) {
-			return fmt.Errorf("it says %+v", c)
+			return fmt.Errorf("unexpected condition: %+v", c)
 		}
 		return nil
 	})
 }
 
-// unsure: a hub that can't be asked vouches for nothing that it said before, as the status of what it serves.
+// checkUnpublishedDuringOutage unpauses the Cluster while the hub is down and checks that the agent
+// does not publish an endpoint from a status that it cannot verify.
 func (m *managed) unsure(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.change(c, func(o client.Object) { o.SetAnnotations(nil) })
-	m.waitsFor(l, "can't be asked")
+	m.waitsFor(l, "the hub is unreachable")
 	if err := condition(l.Status.Conditions, "Programmed=True"); err != nil || addressOf(l) == "" {
-		m.t.Errorf("its status isn't what the hub said: %v", err)
+		m.t.Errorf("LoadBalancer lost its last known status: %v", err)
 	}
 	m.shows(c, ":0")
 	e := m.newEndpoint(c.GetName(), "", "", 0)
@@ -138,7 +142,7 @@ func (m *managed) unsure(c *unstructured.Unstructured, l *clusterv1.LoadBalancer
 	}
 }
 
-// vouched: now that the hub is back it says so, and the Cluster has the endpoint.
+// checkPublishedAfterOutage checks that the Cluster gets its endpoint once the hub is back.
 func (m *managed) vouched(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.until("LoadBalancer "+l.Name+" to be published", func(ctx ctx) error {
@@ -151,16 +155,17 @@ func (m *managed) vouched(c *unstructured.Unstructured, l *clusterv1.LoadBalance
 	m.ended(c, l)
 }
 
-// untended: an agent without the rights to look after endpoints says so where their user looks, and is given them.
+// startAgentWithoutEndpointRBAC starts an agent without permission to manage endpoints, waits for
+// the LoadBalancer to report that, and then restores the permission.
 func (m *managed) untended() (stop func()) {
 	m.t.Helper()
 	binding := object("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "", "fairlead-management-endpoints", map[string]any{})
 	m.Delete(m.t, binding)
 	stop = m.agent()
-	kubetest.Wait(m.t, m.API, m.lb, "that the agent lacks rights", func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(m.t, m.API, m.lb, "EndpointPublished to report Forbidden", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if c == nil || c.Status != metav1.ConditionUnknown || c.Reason != clusterv1.ReasonForbidden || !strings.Contains(c.Message, "config/rbac/management/endpoints.yaml") {
-			return fmt.Errorf("it says %+v", c)
+			return fmt.Errorf("unexpected condition: %+v", c)
 		}
 		return nil
 	})

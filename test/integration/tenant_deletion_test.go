@@ -18,8 +18,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// A Tenant goes with all that it has, though its agent goes on writing; nothing of another's is touched; and made again at
-// once, by whoever deleted it by mistake, it gets its addresses back.
+// TestTenantDeletionAndRecreation checks that deleting a Tenant removes its objects even while its
+// agent keeps writing, that other Tenants are unaffected, and that a recreated Tenant can request
+// its old address.
 func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	t.Parallel()
 	whole := newHub(t)
@@ -38,14 +39,14 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	h.waitFor(l, "AddressGranted=True")
 	other.waitFor(theirs, "AddressGranted=True")
 	address := addressOf(l)
-	// Something that holds up the namespace's end, so that the next Tenant meets it.
+	// Block the namespace's deletion so that the recreated Tenant finds it terminating.
 	keep := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "keep", Finalizers: []string{"example.com/keep"}}}
 	h.Create(h.t, keep)
 	stopAgent := h.stubbornAgent()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	h.Delete(h.t, tn)
-	kubetest.Wait(h.t, h.API, tn, "held", func(t *v1alpha1.Tenant) error {
-		return heldBy(t.Status.Conditions, "LoadBalancers of this Tenant are served on: web.")
+	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
+		return heldBy(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
 	})
 	h.change(tn, func(client.Object) { tn.Spec.Suspend = true })
 	h.WaitDeleted(h.t, tn)
@@ -62,10 +63,9 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	if err := h.API.List(t.Context(), list, client.InNamespace(h.name)); err != nil || len(list.Items) > 0 {
 		t.Errorf("%d LoadBalancers are left, %v", len(list.Items), err)
 	}
-	// Again, at once.
 	again := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
 	h.Create(h.t, again)
-	kubetest.Wait(h.t, h.API, again, "waits for the namespace's end", func(t *v1alpha1.Tenant) error {
+	kubetest.Wait(h.t, h.API, again, "waiting for the namespace to be deleted", func(t *v1alpha1.Tenant) error {
 		return condition(t.Status.Conditions, "Ready=False/Deleting")
 	})
 	h.change(keep, func(o client.Object) { o.SetFinalizers(nil) })
@@ -74,7 +74,7 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	next.Spec.Addresses = []string{address}
 	h.Create(h.t, next)
 	if h.waitFor(next, "AddressGranted=True"); addressOf(next) != address {
-		t.Errorf("it had %s, and has %s", address, addressOf(next))
+		t.Errorf("address changed from %s to %s", address, addressOf(next))
 	}
 	was := theirs.DeepCopy()
 	if err := h.API.Get(t.Context(), client.ObjectKeyFromObject(theirs), theirs); err != nil || theirs.UID != was.UID || addressOf(theirs) != addressOf(was) || theirs.DeletionTimestamp != nil {
@@ -82,7 +82,7 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	}
 }
 
-// stubbornAgent makes its LoadBalancer again whenever it is gone, with the rights that the Tenant's agent has.
+// startRecreatingAgent keeps recreating a LoadBalancer with the credentials of the Tenant's agent.
 func (h *hub) stubbornAgent() (stop func()) {
 	h.t.Helper()
 	agent := kubetest.Client(h.t, h.ConfigFor(h.t, h.name, v1alpha1.AgentServiceAccount))
@@ -99,7 +99,7 @@ func (h *hub) stubbornAgent() (stop func()) {
 				continue
 			}
 			if !errors.Is(err, context.Canceled) {
-				h.t.Error(fmt.Errorf("the agent's write: %w", err))
+				h.t.Error(fmt.Errorf("creating LoadBalancer as the agent: %w", err))
 				return
 			}
 		}

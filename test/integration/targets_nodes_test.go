@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// nodesOf is a scene without a Cluster: its LoadBalancer has those of the hub's Nodes as targets that have the label role of its name.
+// newNodeFixture creates a proxy and a LoadBalancer that targets the hub's Nodes labeled
+// role=<scenario name>.
 func (h *hub) nodesOf(addresses string) *fleetOf {
 	h.t.Helper()
 	pool := h.newPool(addresses)
@@ -41,7 +42,7 @@ func (h *hub) overNodes(namespace string) *clusterv1.LoadBalancer {
 	}
 }
 
-// node makes a Node that is ready, with an address.
+// createNode creates a ready Node with an address.
 func (f *fleetOf) node(name string) *corev1.Node {
 	f.t.Helper()
 	f.next++
@@ -58,27 +59,27 @@ func (f *fleetOf) node(name string) *corev1.Node {
 	return n
 }
 
-// changed changes a Node.
 func (f *fleetOf) changed(n *corev1.Node, change func(*corev1.Node)) {
 	f.t.Helper()
 	f.change(n, func(o client.Object) { change(o.(*corev1.Node)) })
 }
 
-// noted waits until a Node's annotation says so of LoadBalancers; "": nothing.
+// waitForNodeStatus waits until the Node's status annotation equals want.
 func (f *fleetOf) noted(n *corev1.Node, want string) {
 	f.t.Helper()
-	f.until(fmt.Sprintf("Node %s to say %q", n.Name, want), func(ctx ctx) error {
+	f.until(fmt.Sprintf("Node %s to have status annotation %q", n.Name, want), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(n), n); err != nil {
 			return err
 		}
 		if got := n.Annotations[lifecycle.StatusAnnotation]; got != want {
-			return fmt.Errorf("it says %q", got)
+			return fmt.Errorf("got %q", got)
 		}
 		return nil
 	})
 }
 
-// drainsOpen waits until the status says of a target that the proxy has connections to it.
+// waitForOpenConnections waits until the target is in the given state and is draining open
+// connections.
 func (f *fleetOf) drainsOpen(name, state string) {
 	f.t.Helper()
 	f.until(name+" to drain", func(ctx ctx) error {
@@ -94,7 +95,8 @@ func (f *fleetOf) drainsOpen(name, state string) {
 	})
 }
 
-// nodesBehind: Nodes come and go behind two LoadBalancers of one name. Nobody holds them; each is drained, whyever it leaves.
+// testNodeTargets checks that Nodes are drained when they are disabled, deselected or excluded. Two
+// LoadBalancers with the same name in different namespaces select them.
 func nodesBehind(f *fleetOf) {
 	n1, n2, n3 := f.node("n1"), f.node("n2"), f.node("n3")
 	f.followed("False/Forbidden")
@@ -105,7 +107,7 @@ func nodesBehind(f *fleetOf) {
 	f.states("n1=active", "n2=active", "n3=active")
 	f.says("Programmed=True", "Degraded=False")
 	if f.lb.Status.TargetKind != "Node" || f.lb.Status.TargetSelector != "role="+f.name {
-		f.t.Errorf("targets are %s by %s", f.lb.Status.TargetKind, f.lb.Status.TargetSelector)
+		f.t.Errorf("unexpected targetKind %s or targetSelector %s", f.lb.Status.TargetKind, f.lb.Status.TargetSelector)
 	}
 	f.noted(n1, f.name+"/api=active")
 	f.Create(f.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.name + "-too"}})
@@ -142,7 +144,8 @@ func nodesBehind(f *fleetOf) {
 	endOfNodes(f, other, n1, n2, n3)
 }
 
-// wrongNodes: a selector that says nothing, or a Cluster, adds nobody and takes nobody out.
+// testInvalidNodeSpec checks that an empty selector or a clusterName is invalid for Node targets
+// and leaves the targets unchanged.
 func wrongNodes(f *fleetOf) {
 	f.node("w1")
 	f.node("w2")
@@ -170,7 +173,8 @@ func wrongNodes(f *fleetOf) {
 	f.places("w1=Serving", "w2=Serving")
 }
 
-// endOfNodes: a LoadBalancer that is deleted is spoken of by no Node any more.
+// testNodeCleanup checks that deleting a LoadBalancer removes it from the Nodes' status
+// annotations.
 func endOfNodes(f *fleetOf, other *clusterv1.LoadBalancer, nodes ...*corev1.Node) {
 	f.Delete(f.t, other)
 	f.WaitDeleted(f.t, other)
@@ -178,10 +182,10 @@ func endOfNodes(f *fleetOf, other *clusterv1.LoadBalancer, nodes ...*corev1.Node
 		f.noted(n, f.name+"/api=active")
 	}
 	f.Delete(f.t, f.lb)
-	f.until("the LoadBalancer to be gone, and what was made for it", func(ctx ctx) error {
+	f.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
 		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-members-0"}}} {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
-				return errors.Join(err, fmt.Errorf("%T is there", o))
+				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}
 		}
 		return nil
@@ -192,8 +196,8 @@ func endOfNodes(f *fleetOf, other *clusterv1.LoadBalancer, nodes ...*corev1.Node
 	}
 }
 
-// turnedToNodes: a LoadBalancer over Machines comes to send to Nodes, and back: each serves until one of the others does, and is drained
-// then; no Machine stays held.
+// testTargetKindSwitch switches a LoadBalancer from Machines to Nodes and back. The old targets
+// serve until a new one is active, and are then drained and lose their hooks.
 func turnedToNodes(f *fleetOf) {
 	m := f.machine("a1", "prod")
 	f.states("a1=active")
@@ -209,12 +213,12 @@ func turnedToNodes(f *fleetOf) {
 	f.states("turned-1=active")
 	f.places("a1=Draining", "turned-1=Serving")
 	if held, err := f.hooked(f.t.Context(), m); err != nil || !held {
-		f.t.Errorf("it isn't held while a proxy has connections to it: %v, %v", m.GetAnnotations(), err)
+		f.t.Errorf("Machine lost its hook while connections are open: %v, %v", m.GetAnnotations(), err)
 	}
 	f.proxy.busy = nil
 	f.unhooks(m)
 	f.places("turned-1=Serving")
-	f.until("the Machine to say nothing", func(ctx ctx) error {
+	f.until("the Machine's status annotation to be removed", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil || m.GetAnnotations()[lifecycle.StatusAnnotation] != "" {
 			return errors.Join(err, fmt.Errorf("%v", m.GetAnnotations()))
 		}
@@ -227,7 +231,8 @@ func turnedToNodes(f *fleetOf) {
 	f.Delete(f.t, n)
 }
 
-// nodeRightsTaken: where the manager may not read Nodes any more, it says so and leaves all as it is, until it may again.
+// testNodeRBACRevoked checks that the manager reports Forbidden and leaves the targets unchanged
+// while it cannot read Nodes.
 func nodeRightsTaken(f *fleetOf) {
 	f.node("r1")
 	n := f.node("r2")
@@ -242,7 +247,7 @@ func nodeRightsTaken(f *fleetOf) {
 	f.change(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/Forbidden") // of the new generation
+	f.followed("False/Forbidden") // wait for the new generation
 	f.places("r1=Serving", "r2=Serving")
 	f.Create(f.t, &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: b.Name, Labels: maps.Clone(b.Labels)}, RoleRef: b.RoleRef, Subjects: b.Subjects})
 	f.followed("True/AsExpected")

@@ -14,29 +14,29 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// managerBeside: while a manager leads in the management cluster, by its Lease, the agent leaves all as it is, and says so. It goes on when
-// that is gone.
+// testManagerConflict checks that the agent pauses, and reports it, while a manager holds the
+// leader Lease in the management cluster.
 func (m *managed) managerBeside() {
 	m.t.Helper()
-	who, renewed := "manager-1", metav1.NewMicroTime(time.Now().Add(time.Hour)) // by a clock that is ahead: when it is seen counts
+	who, renewed := "manager-1", metav1.NewMicroTime(time.Now().Add(time.Hour)) // clock skew must not matter
 	lease := &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, Spec: coordinationv1.LeaseSpec{HolderIdentity: &who, RenewTime: &renewed},
 	}
 	m.Create(m.t, lease)
 	stands := func(l *clusterv1.LoadBalancer) error {
 		if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionMirrored); c == nil || c.ObservedGeneration != l.Generation {
-			return fmt.Errorf("it says %+v", c)
+			return fmt.Errorf("unexpected condition: %+v", c)
 		}
 		return condition(l.Status.Conditions, "Mirrored=False/StandsStill")
 	}
-	kubetest.Wait(m.t, m.API, m.lb, "to stand still", stands)
+	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused", stands)
 	m.change(m.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.DrainTimeout = &metav1.Duration{Duration: 7 * time.Second}
 	})
 	inHub := func(ctx ctx) (mirrored bool, _ error) {
 		balancers, _, err := m.inHub(ctx)
 		if err == nil && len(balancers) != 1 {
-			err = fmt.Errorf("it has %+v", balancers)
+			err = fmt.Errorf("unexpected objects in the hub: %+v", balancers)
 		}
 		if err != nil {
 			return false, err
@@ -44,14 +44,14 @@ func (m *managed) managerBeside() {
 		d := balancers[0].Spec.DrainTimeout
 		return d != nil && d.Duration == 7*time.Second, nil
 	}
-	kubetest.Wait(m.t, m.API, m.lb, "to stand still with what is new, too", stands)
+	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused for the new generation", stands)
 	if mirrored, err := inHub(m.t.Context()); err != nil || mirrored {
-		m.t.Errorf("the hub was written meanwhile: %v, %v", mirrored, err)
+		m.t.Errorf("change mirrored while paused = %v, want false (error: %v)", mirrored, err)
 	}
 	m.Delete(m.t, lease)
-	m.until("the hub to have what is new", func(ctx ctx) error {
+	m.until("the change to reach the hub", func(ctx ctx) error {
 		if mirrored, err := inHub(ctx); err != nil || !mirrored {
-			return errors.Join(err, errors.New("it hasn't"))
+			return errors.Join(err, errors.New("not mirrored yet"))
 		}
 		return nil
 	})

@@ -14,7 +14,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// sharing: a real proxy serves two tenants on one address, each at its own ports; who goes takes nothing of the other's along.
+// testAddressSharing checks that a real proxy serves two tenants on different ports of one address,
+// and that deleting one LoadBalancer does not affect the other.
 func sharing(h *hub) {
 	h.manager(app.LeaderElection{})
 	at := h.at(203)
@@ -38,7 +39,7 @@ func sharing(h *hub) {
 	theirs := serve(other, "theirs", clusterv1.Port{Name: "web", Port: 20012, TargetPort: tcp, Protocol: clusterv1.ProtocolTCP},
 		clusterv1.Port{Name: "dns", Port: 20011, TargetPort: udp, Protocol: clusterv1.ProtocolUDP})
 	if addressOf(mine) != at.String() || addressOf(theirs) != at.String() {
-		h.t.Errorf("mine has %s, theirs %s", addressOf(mine), addressOf(theirs))
+		h.t.Errorf("got addresses %s and %s, want both to be the shared address", addressOf(mine), addressOf(theirs))
 	}
 	h.hold(at.String(), fmt.Sprintf("%s/mine TCP/20011, %s/theirs UDP/20011 TCP/20012", h.name, other.name))
 	h.dial(at, 20011)
@@ -46,15 +47,15 @@ func sharing(h *hub) {
 	h.echoes(at, 20011)
 	h.Delete(h.t, mine)
 	h.WaitDeleted(h.t, mine)
-	poll.Eventually(h.t, soon, "the port that was given up to be closed", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "the released port to be closed", func(ctx context.Context) error {
 		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", netip.AddrPortFrom(at, 20011).String())
 		if err != nil {
 			return nil
 		}
-		return errors.Join(errors.New("it is open"), c.Close())
+		return errors.Join(errors.New("port is still open"), c.Close())
 	})
 	if err := say(open); err != nil {
-		h.t.Errorf("a connection of the other tenant: %v", err)
+		h.t.Errorf("the other tenant's connection failed: %v", err)
 	}
 	h.echoes(at, 20011)
 	other.waitFor(theirs, "Programmed=True", "Degraded=False")
@@ -63,11 +64,12 @@ func sharing(h *hub) {
 	}
 }
 
-// everyWay: a real proxy serves TCP and UDP at one number on its host's addresses of both families.
+// testDualStack checks that a real proxy serves TCP and UDP on the same port of its host's IPv4 and
+// IPv6 addresses.
 func everyWay(h *hub) {
 	h.manager(app.LeaderElection{})
 	subnet := h.Subnet().Addr().As4()
-	number := 20000 + (uint16(subnet[1])<<8+uint16(subnet[2]))%9000 // all tests have one ::1, and each its subnet
+	number := 20000 + (uint16(subnet[1])<<8+uint16(subnet[2]))%9000 // all tests share ::1, so derive the port from this test's subnet
 	pool := &v1alpha1.AddressPool{}
 	pool.Name = h.name
 	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "20000-29999"}
@@ -94,11 +96,11 @@ func everyWay(h *hub) {
 	}
 }
 
-// onBoth starts a server at one port of the loopback addresses of both families.
+// listenDualStack starts a server on the same port of 127.0.0.1 and ::1 and returns the port.
 func (h *hub) onBoth(start func(at string) (netip.AddrPort, error)) uint16 {
 	h.t.Helper()
 	var port uint16
-	poll.Eventually(h.t, soon, "a port that is free on both", func(context.Context) error {
+	poll.Eventually(h.t, soon, "a port that is free on IPv4 and IPv6", func(context.Context) error {
 		at, err := start("127.0.0.1:0")
 		if err != nil {
 			return err
@@ -110,7 +112,7 @@ func (h *hub) onBoth(start func(at string) (netip.AddrPort, error)) uint16 {
 	return port
 }
 
-// echo answers each datagram with itself.
+// startUDPEcho starts a UDP echo server that runs until the test ends.
 func (h *hub) echo(at string) (netip.AddrPort, error) {
 	c, err := net.ListenPacket("udp", at)
 	if err != nil {
@@ -142,7 +144,7 @@ func (h *hub) echo(at string) (netip.AddrPort, error) {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort(), nil
 }
 
-// echoes sends a datagram and gets it back.
+// waitForEcho waits until a datagram sent to the address and port is echoed.
 func (h *hub) echoes(a netip.Addr, port uint16) {
 	h.t.Helper()
 	poll.Eventually(h.t, soon, fmt.Sprintf("an echo at %s:%d", a, port), func(ctx context.Context) error {
@@ -159,13 +161,13 @@ func (h *hub) echoes(a netip.Addr, port uint16) {
 		}
 		buffer := make([]byte, 100)
 		if n, err := c.Read(buffer); err != nil || string(buffer[:n]) != "hi" {
-			return fmt.Errorf("it answers %q: %w", buffer[:n], err)
+			return fmt.Errorf("got reply %q: %w", buffer[:n], err)
 		}
 		return nil
 	})
 }
 
-// tries connects and asks to be greeted, once.
+// tryDial makes one attempt to connect and exchange a greeting.
 func (h *hub) tries(a netip.Addr, port uint16) (net.Conn, error) {
 	c, err := (&net.Dialer{Timeout: time.Second}).DialContext(h.t.Context(), "tcp", netip.AddrPortFrom(a, port).String())
 	if err != nil {

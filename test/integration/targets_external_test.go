@@ -16,15 +16,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// answers has whoever manages the load balancer answer to what is wanted, as he may: if the Machine is still as he read it.
+// reportState acts as the external controller: it waits for the desired state on the Machine and
+// then sets the observed state annotation.
 func (f *fleetOf) answers(m *unstructured.Unstructured, wanted v1alpha1.TargetState, answer string) {
 	f.t.Helper()
-	poll.Eventually(f.t, soon, fmt.Sprintf("%s of Machine %s to be wanted, and answered", wanted, m.GetName()), func(ctx ctx) error {
+	poll.Eventually(f.t, soon, fmt.Sprintf("desired state %s on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
 		if got := lifecycle.WantedIn(m.GetAnnotations(), "api"); got != wanted {
-			return fmt.Errorf("%q is wanted", got)
+			return fmt.Errorf("got desired state %q", got)
 		}
 		annotations := m.GetAnnotations()
 		annotations[lifecycle.AnswerPrefix+"api"] = answer
@@ -33,10 +34,11 @@ func (f *fleetOf) answers(m *unstructured.Unstructured, wanted v1alpha1.TargetSt
 	})
 }
 
-// asked waits until something else is wanted of a Machine's load balancer, and no answer to what was wanted before is left.
+// waitForDesiredState waits until the Machine has the desired state and its previous observed state
+// is cleared.
 func (f *fleetOf) asked(m *unstructured.Unstructured, wanted v1alpha1.TargetState) {
 	f.t.Helper()
-	f.until(fmt.Sprintf("%q of Machine %s to be wanted", wanted, m.GetName()), func(ctx ctx) error {
+	f.until(fmt.Sprintf("desired state %q on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
@@ -47,8 +49,8 @@ func (f *fleetOf) asked(m *unstructured.Unstructured, wanted v1alpha1.TargetStat
 	})
 }
 
-// machinesOfOthers: somebody else manages the load balancer. Machines have hooks and states by what he answers; an answer to what was
-// wanted before is none, and maxWait bounds what he doesn't answer.
+// testExternalBackend checks that hooks and target states follow the reports of an externally
+// managed load balancer. Outdated reports are ignored, and maxWait limits the wait for a report.
 func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	hooks := v1alpha1.LoadBalancerClassSpec{HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: clusterv1.ObjectReference{APIGroup: "example.com", Kind: "F5Pool", Name: "by-hand"}}}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: hooks}
@@ -60,12 +62,12 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	f.says("Accepted=True", "AddressGranted=True/ManagedElsewhere", "Programmed=True/ManagedElsewhere", "Ready=True", "Degraded=True/NoActiveTargets", "TargetsFollowed=True", "EndpointPublished=True/Published")
 	f.answers(one, v1alpha1.TargetServing, "Healthy")
 	f.answers(two, v1alpha1.TargetServing, "Unhealthy: refused at port 6443")
-	f.until("what is answered of a2 to be said", func(ctx ctx) error {
+	f.until("the status to include the report for a2", func(ctx ctx) error {
 		if err := f.has(ctx, "a1=active", "a2=adding"); err != nil {
 			return err
 		}
-		if text := f.lb.Status.Targets[1].Message; !strings.Contains(text, "whoever manages F5Pool by-hand") || !strings.Contains(text, "refused at port 6443") {
-			return fmt.Errorf("it says %q", text)
+		if text := f.lb.Status.Targets[1].Message; !strings.Contains(text, "the controller of F5Pool by-hand") || !strings.Contains(text, "refused at port 6443") {
+			return fmt.Errorf("got %q", text)
 		}
 		return nil
 	})
@@ -73,7 +75,7 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	f.states("a1=active", "a2=active")
 	f.says("Degraded=False")
 
-	// A rollout's step, over a restart.
+	// Delete a Machine and restart the manager during the drain.
 	f.Delete(f.t, one)
 	f.asked(one, v1alpha1.TargetDraining)
 	f.answers(one, v1alpha1.TargetDraining, "Draining: 3 connections")
@@ -87,8 +89,8 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	f.collect(one)
 	f.places("a2=Serving")
 
-	// "Gone" that was said of another Machine of that name, or of one that was disabled, is not said of it later. Nor is one that was
-	// taken back, or that nobody asked for.
+	// A "Gone" report does not count if it was about an earlier Machine with the same name or an
+	// earlier drain, if it was withdrawn, or if no drain was requested.
 	third := f.machine("a1", "prod")
 	f.states("a1=adding", "a2=active")
 	f.answers(third, v1alpha1.TargetServing, "Healthy")
@@ -108,7 +110,7 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	f.asked(third, v1alpha1.TargetDraining)
 	f.drains(third, "Gone yet")
 
-	// He doesn't answer, or the LoadBalancer goes.
+	// Without a report, the hook is removed when maxWait expires or the LoadBalancer is deleted.
 	f.change(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.MachineHooks = &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}}
 	})
@@ -126,6 +128,6 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	if err := h.API.List(h.t.Context(), list); err != nil || slices.ContainsFunc(list.Items, func(a v1alpha1.Address) bool {
 		return slices.ContainsFunc(a.Spec.Holders, func(x v1alpha1.Holder) bool { return x.Namespace == h.name })
 	}) {
-		h.t.Error(errors.Join(err, errors.New("it has an address of the ledger")))
+		h.t.Error(errors.Join(err, errors.New("an Address was allocated to an externally managed LoadBalancer")))
 	}
 }

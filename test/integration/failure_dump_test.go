@@ -16,10 +16,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// shownLines is how much of the managers' log a failure shows.
+// logTailLines is the number of manager log lines that are printed on failure.
 const shownLines = 250
 
-// end is the end of the log.
+// tail returns the last lines of the log.
 func (l *logText) end(lines int) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -27,8 +27,8 @@ func (l *logText) end(lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// explain shows how a scenario that failed left things: the end of its managers' log, and its objects. It is deferred, so that nothing
-// has ended yet.
+// dumpOnFailure logs the scenario's objects and the end of the manager log if the test failed.
+// Defer it so that it runs before the test's cleanup functions.
 func (h *hub) explain() {
 	if !h.t.Failed() {
 		return
@@ -37,13 +37,13 @@ func (h *hub) explain() {
 	defer cancel()
 	objects, err := h.objects(ctx)
 	if err != nil {
-		h.t.Logf("not all objects can be shown: %v", err)
+		h.t.Logf("failed to list some objects: %v", err)
 	}
 	h.t.Logf("at %s the objects of %s are:\n%s", time.Now().Format(time.RFC3339Nano), h.name, objects)
-	h.t.Logf("the managers' log ends:\n%s", h.log.end(shownLines))
+	h.t.Logf("end of the manager log:\n%s", h.log.end(shownLines))
 }
 
-// objects are those of the scenario that say what is granted, to whom, and what proxies say of it.
+// dumpObjects returns the scenario's objects that relate to address allocation, as YAML.
 func (h *hub) objects(ctx context.Context) (string, error) {
 	text := strings.Builder{}
 	for _, list := range []client.ObjectList{
@@ -70,7 +70,7 @@ func (h *hub) objects(ctx context.Context) (string, error) {
 	return text.String(), nil
 }
 
-// concerns tells whether an object is of this scenario.
+// inScenario reports whether o belongs to this scenario.
 func (h *hub) concerns(o client.Object) bool {
 	if a, ok := o.(*v1alpha1.Address); ok && (a.Spec.Pool == h.name || a.Spec.ProxyPool == h.name) {
 		return true
@@ -81,7 +81,7 @@ func (h *hub) concerns(o client.Object) bool {
 func TestTheEndOfALogIsShown(t *testing.T) {
 	l := &logText{}
 	if got := l.end(2); got != "" {
-		t.Errorf("an empty one ends with %q", got)
+		t.Errorf("tail of an empty log = %q, want empty", got)
 	}
 	for i := range 3 {
 		if _, err := fmt.Fprintf(l, "line %d\n", i); err != nil {
@@ -89,9 +89,9 @@ func TestTheEndOfALogIsShown(t *testing.T) {
 		}
 	}
 	if got := l.end(2); got != "line 1\nline 2" {
-		t.Errorf("it ends with %q", got)
+		t.Errorf("tail(2) = %q, want the last two lines", got)
 	}
 	if got := l.end(9); got != "line 0\nline 1\nline 2" {
-		t.Errorf("all of it is %q", got)
+		t.Errorf("tail(9) = %q, want all three lines", got)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// nodesByService: a Service of the hub sends to its Nodes while they are ready. One that leaves is listed until its connections had their time.
+// testNodesWithServiceBackend checks that the Service backend routes to ready Nodes and keeps a
+// removed Node as a terminating endpoint until the drain timeout.
 func nodesByService(h *hub) {
 	f := &fleetOf{hub: h, lb: h.overNodes(h.name)}
 	f.lb.Spec.DrainTimeout = &metav1.Duration{Duration: time.Hour}
@@ -29,7 +30,7 @@ func nodesByService(h *hub) {
 			return f.API.Status().Update(ctx, one)
 		})
 	}
-	ready(corev1.ConditionUnknown) // its kubelet is silent
+	ready(corev1.ConditionUnknown) // the kubelet is unreachable
 	f.states("s1=unhealthy", "s2=active")
 	f.endpoints("api", "10.0.1.1", "10.0.1.2 ready serving")
 	ready(corev1.ConditionTrue)

@@ -19,39 +19,39 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// standin writes what a proxy writes, in its order: exceptions, then how far it
-// has come. It "applies" by listing everything when the test says so. Its Lease it renews as a proxy does, until it is told to rest.
+// fakeProxy writes ProxyReports and then its Proxy status, in the same order as a real proxy, but
+// serves no traffic. It syncs only when the test tells it to, and renews its Lease until
+// stopRenewing is called.
 type standin struct {
 	*hub
 	name    string
 	boot    string
 	refused map[string][]v1alpha1.RefusedFrontend // by namespace
-	sick    []v1alpha1.ReportedMember             // of the scenario's namespace
+	sick    []v1alpha1.ReportedMember             // in the scenario's namespace
 	open    int64                                 // connections still open on addresses that are being released
-	busy    map[string]int64                      // connections still open to targets that drain, by name, or by TargetGroup/name
-	also    []string                              // namespaces beside the scenario's, of whose targets it reports
+	busy    map[string]int64                      // open connections to draining targets, by "target" or "group/target"
+	also    []string                              // other namespaces whose targets are reported
 
-	// changed is why the hub isn't the one that it knew; then it is through nothing, and serves what the ledger doesn't say.
+	// hubChangedReason, if set, makes the proxy report HubChanged and no applied resource versions.
 	changed string
 	serves  []v1alpha1.ServedAddress // in the scenario's namespace
 	epoch   int64
 
 	renewing sync.Mutex
-	// rest ends the renewals that nobody asks for.
+	// stopRenewing stops the periodic Lease renewal.
 	rest func()
 }
 
-// renewEvery is how often a stand-in renews its Lease.
 const renewEvery = time.Second
 
-// proxy registers a stand-in of the scenario's pool, and writes its Lease.
+// startFakeProxy registers a fake proxy in the scenario's proxy pool and starts renewing its Lease.
 func (h *hub) proxy(name string) *standin {
 	h.t.Helper()
 	name = h.name + "-" + name
 	s := &standin{hub: h, name: name, boot: rand.String(8), refused: map[string][]v1alpha1.RefusedFrontend{}}
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: h.name}}
 	h.Create(h.t, p)
-	poll.Eventually(h.t, soon, "a boot to be registered", func(ctx ctx) error {
+	poll.Eventually(h.t, soon, "the proxy instance to be registered", func(ctx ctx) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(p), p); err != nil {
 			return err
 		}
@@ -60,19 +60,19 @@ func (h *hub) proxy(name string) *standin {
 	})
 	s.renew()
 	s.rest = s.repeat(renewEvery, func(ctx context.Context) error {
-		_ = s.tryRenew(ctx) // where nobody is there to hear it, the next one is heard
+		_ = s.tryRenew(ctx) // some tests stop the API server; the next tick retries
 		return nil
 	})
 	return s
 }
 
-// often is how often a stand-in does what it does again and again.
+// fastInterval is the period of a fake proxy's optional background loops.
 const often = 100 * time.Millisecond
 
-// beat renews the Lease again and again until the test ends: whoever comes sees one.
+// renewFrequently renews the Lease at fastInterval until the test ends, so that a new manager sees
+// a renewal quickly.
 func (s *standin) beat() { s.repeat(often, s.tryRenew) }
 
-// renew renews the Lease.
 func (s *standin) renew() {
 	s.t.Helper()
 	if err := s.tryRenew(s.t.Context()); err != nil {
@@ -80,7 +80,7 @@ func (s *standin) renew() {
 	}
 }
 
-// answer renews the Lease whenever a manager asks anew, until the test ends, and never else.
+// renewOnRequest renews the Lease whenever a manager requests it, until the test ends.
 func (s *standin) answer() {
 	answered := ""
 	s.repeat(often, func(ctx context.Context) error {
@@ -117,18 +117,18 @@ func (s *standin) tryRenew(ctx context.Context) error {
 	return s.API.Update(ctx, l)
 }
 
-// die deletes the Lease, which is what a silent proxy's looks like after a while.
+// expireLease simulates an unreachable proxy by deleting its Lease.
 func (s *standin) die() {
 	s.t.Helper()
 	s.rest()
 	s.Delete(s.t, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: s.name}})
 }
 
-// run applies again and again until the test ends.
+// run syncs continuously until the test ends.
 func (s *standin) run() { s.repeat(often, s.apply) }
 
-// repeat does something again and again until the test ends, or stop is called. What fails is tried again, as a proxy does; what
-// failed last fails the test.
+// repeat calls f periodically until the test ends or stop is called. The test fails only if the
+// last call failed.
 func (s *standin) repeat(every time.Duration, f func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -151,17 +151,17 @@ func (s *standin) repeat(every time.Duration, f func(context.Context) error) (st
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			s.t.Errorf("stand-in %s: %v", s.name, err)
+			s.t.Errorf("fake proxy %s: %v", s.name, err)
 		}
 	})
 	s.t.Cleanup(stop)
 	return stop
 }
 
-// catchUp applies once; what somebody else changed meanwhile is tried again.
+// catchUp syncs once, retrying on errors such as conflicts.
 func (s *standin) catchUp() {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, "stand-in "+s.name+" to apply", s.apply)
+	poll.Eventually(s.t, soon, "fake proxy "+s.name+" to apply", s.apply)
 }
 
 func (s *standin) apply(ctx context.Context) error {
@@ -210,7 +210,7 @@ func (s *standin) apply(ctx context.Context) error {
 			continue
 		}
 		for _, t := range g.Spec.Targets {
-			if t.State == v1alpha1.TargetDraining && len(t.Addresses) > 0 { // without one a proxy never had it
+			if t.State == v1alpha1.TargetDraining && len(t.Addresses) > 0 { // proxies ignore targets without an address
 				e := v1alpha1.ReportedMember{
 					TargetGroup: g.Name, GroupUID: string(g.UID), Target: t.Name, TargetUID: t.UID, Address: t.Addresses[0], State: v1alpha1.ReportedGone,
 				}
@@ -250,7 +250,8 @@ func (s *standin) apply(ctx context.Context) error {
 	return s.API.Status().Update(ctx, p)
 }
 
-// grants says whether the ledger gives a LoadBalancer what is served for it.
+// isAllocated reports whether the claimed address and ports are allocated to the claim's
+// LoadBalancer.
 func grants(ledger []v1alpha1.Address, namespace string, served v1alpha1.ServedAddress) bool {
 	for _, a := range ledger {
 		if a.Name != served.Address || a.Spec.Phase == v1alpha1.AddressReleasing {
@@ -265,7 +266,7 @@ func grants(ledger []v1alpha1.Address, namespace string, served v1alpha1.ServedA
 	return false
 }
 
-// report writes what differs, and returns the newest version of what there is.
+// report makes the proxy's ProxyReports match want and returns their newest resource version.
 func (s *standin) report(ctx context.Context, want map[string]*v1alpha1.ProxyReport) (string, error) {
 	var list v1alpha1.ProxyReportList
 	if err := s.API.List(ctx, &list); err != nil {

@@ -12,18 +12,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// heldBy says why a deletion isn't said to be held with such words.
+// checkDeletionBlocked returns an error unless DeletionBlocked is true and its message contains the
+// given text.
 func heldBy(conditions []metav1.Condition, words string) error {
 	if err := condition(conditions, "DeletionHeld=True/InUse"); err != nil {
 		return err
 	}
 	if c := meta.FindStatusCondition(conditions, v1alpha1.ConditionDeletionHeld); !strings.Contains(c.Message, words) {
-		return fmt.Errorf("it says %q, not %q", c.Message, words)
+		return fmt.Errorf("got message %q, want it to contain %q", c.Message, words)
 	}
 	return nil
 }
 
-// held: what is in use and is deleted stays, with all that is served, until nothing uses it, and says so.
+// testDeletionBlocked checks that a deleted class, pool or Tenant keeps working and reports
+// DeletionBlocked while it is in use.
 func held(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("203.0.113.240/29")
@@ -36,38 +38,38 @@ func held(h *hub) {
 	h.waitFor(web, "Ready=True")
 
 	class, pool, tn := h.newClass(), h.newPool(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
-	// The finalizers come with the first look.
-	kubetest.Wait(h.t, h.API, class, "guarded", func(c *v1alpha1.LoadBalancerClass) error { return guarded(c.Finalizers) })
-	kubetest.Wait(h.t, h.API, pool, "guarded", func(p *v1alpha1.AddressPool) error { return guarded(p.Finalizers) })
+	// Wait for the first reconcile to add the finalizers.
+	kubetest.Wait(h.t, h.API, class, "finalizer added", func(c *v1alpha1.LoadBalancerClass) error { return guarded(c.Finalizers) })
+	kubetest.Wait(h.t, h.API, pool, "finalizer added", func(p *v1alpha1.AddressPool) error { return guarded(p.Finalizers) })
 	h.Delete(h.t, class)
 	h.Delete(h.t, pool)
 	h.Delete(h.t, tn)
-	kubetest.Wait(h.t, h.API, class, "held", func(c *v1alpha1.LoadBalancerClass) error {
-		return heldBy(c.Status.Conditions, "LoadBalancers of this class are served on: held/api, held/web.")
+	kubetest.Wait(h.t, h.API, class, "deletion blocked", func(c *v1alpha1.LoadBalancerClass) error {
+		return heldBy(c.Status.Conditions, "LoadBalancers still use this class: in-use/api, in-use/web.")
 	})
-	kubetest.Wait(h.t, h.API, pool, "held", func(p *v1alpha1.AddressPool) error {
+	kubetest.Wait(h.t, h.API, pool, "deletion blocked", func(p *v1alpha1.AddressPool) error {
 		if err := condition(p.Status.Conditions, "Ready=False/Deleting"); err != nil {
 			return err
 		}
-		return heldBy(p.Status.Conditions, "(granted: 2, being released: 0)")
+		return heldBy(p.Status.Conditions, "(allocated: 2, releasing: 0)")
 	})
-	kubetest.Wait(h.t, h.API, tn, "held", func(t *v1alpha1.Tenant) error {
-		return heldBy(t.Status.Conditions, "LoadBalancers of this Tenant are served on: api, web.")
+	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
+		return heldBy(t.Status.Conditions, "the Tenant still has LoadBalancers: api, web.")
 	})
 	h.waitFor(web, "Ready=True")
-	// Nothing new comes out of the pool.
+	// A pool that is being deleted allocates no new addresses.
 	late := h.loadBalancer("late", 80)
 	h.waitFor(late, "AddressGranted=False")
 	if c := meta.FindStatusCondition(late.Status.Conditions, "AddressGranted"); !strings.Contains(c.Message, "is being deleted") {
-		h.t.Errorf("it says %q", c.Message)
+		h.t.Errorf("got %q", c.Message)
 	}
 	h.Delete(h.t, late)
 	h.WaitDeleted(h.t, late)
 
 	h.Delete(h.t, api)
 	h.WaitDeleted(h.t, api)
-	kubetest.Wait(h.t, h.API, class, "held by the other", func(c *v1alpha1.LoadBalancerClass) error {
-		return heldBy(c.Status.Conditions, "LoadBalancers of this class are served on: held/web.")
+	kubetest.Wait(h.t, h.API, class, "deletion blocked only by web", func(c *v1alpha1.LoadBalancerClass) error {
+		return heldBy(c.Status.Conditions, "LoadBalancers still use this class: in-use/web.")
 	})
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)

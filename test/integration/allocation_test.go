@@ -15,7 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// granted: every live proxy must be through; deletion frees once every proxy has let go.
+// testAllocation checks that programming a LoadBalancer and releasing its address both wait for
+// every live proxy.
 func granted(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.0/30")
@@ -41,10 +42,10 @@ func granted(h *hub) {
 	two.catchUp()
 	h.waitFor(second, "Programmed=True", "Ready=True")
 	if a, b := addressOf(l), addressOf(second); a == b {
-		h.t.Errorf("both have %s", a)
+		h.t.Errorf("both LoadBalancers have address %s", a)
 	}
 
-	// Deleted: first the ledger says Releasing, then the LoadBalancer goes.
+	// After deletion, the Address stays in Releasing until both proxies confirm.
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
@@ -54,17 +55,17 @@ func granted(h *hub) {
 	two.catchUp()
 	h.WaitDeleted(h.t, address)
 
-	// Reborn while its address is being released: it gets the same one at once.
+	// A LoadBalancer that is recreated while its address is being released gets the same address.
 	address = h.address(second)
 	h.Delete(h.t, second)
 	h.WaitDeleted(h.t, second)
 	second = h.loadBalancer("api", 80)
 	h.waitFor(second, "AddressGranted=True")
 	if addressOf(second) != address.Name {
-		h.t.Errorf("reborn with %s, had %s", addressOf(second), address.Name)
+		h.t.Errorf("recreated LoadBalancer has address %s, want %s", addressOf(second), address.Name)
 	}
 
-	// Another port: the ledger lists it, and the generation is judged anew.
+	// A new port is recorded in the Address, and the new generation is programmed.
 	h.change(second, func(client.Object) {
 		second.Spec.Ports = append(second.Spec.Ports, clusterv1.Port{Port: 443, Protocol: clusterv1.ProtocolTCP})
 	})
@@ -79,14 +80,15 @@ func granted(h *hub) {
 	h.waitFor(second, "Programmed=True")
 }
 
-// joined: no proxies; one that joins holds up nobody; a dead one doesn't either; nothing is un-programmed.
+// testProxyMembership checks that starting and dead proxies do not block programming while another
+// proxy serves, and that losing proxies does not reset Programmed.
 func joined(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.8/30")
 	l := h.loadBalancer("web", 80)
 	h.waitFor(l, "AddressGranted=True", "Programmed=False/NoProxies", "Ready=False/NoProxies")
 	one := h.proxy("1")
-	h.proxy("2") // registered, and has applied nothing
+	h.proxy("2") // registers but never applies a configuration
 	one.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
 
@@ -100,11 +102,12 @@ func joined(h *hub) {
 
 	one.die()
 	third := h.loadBalancer("db", 80)
-	h.waitFor(third, "Programmed=False/WaitingForProxies") // edge-2 is starting
+	h.waitFor(third, "Programmed=False/WaitingForProxies") // proxy 2 is still starting
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }
 
-// refused: what a proxy can't serve costs that port; a restarted proxy's older words are void.
+// testRejectedPort checks that a port that a proxy rejects does not affect other ports, and that
+// the error clears when the proxy stops reporting it.
 func refused(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.16/30")
@@ -123,7 +126,7 @@ func refused(h *hub) {
 	h.change(l, func(client.Object) {
 		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: 8080, Protocol: clusterv1.ProtocolTCP})
 	})
-	poll.Eventually(h.t, soon, "the second port to be in the ledger", func(ctx ctx) error {
+	poll.Eventually(h.t, soon, "the Address to list the second port", func(ctx ctx) error {
 		a := h.address(l)
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(a), a); err != nil {
 			return err
@@ -148,7 +151,8 @@ func refused(h *hub) {
 	h.waitFor(shop, "Accepted=False/NotSupported", "AddressGranted=False/Pending", "Ready=False/NotSupported")
 }
 
-// classless: an operator's LoadBalancer that says almost nothing gets class, finalizer and address written into it.
+// testClassDefaulting checks that the manager adds the default class, a finalizer and the address
+// to a minimal LoadBalancer.
 func classless(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.Create(h.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name, Labels: map[string]string{"pool": h.name}}})
@@ -172,7 +176,7 @@ func classless(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
-	h.Delete(h.t, class) // no other scenario shall find a default
+	h.Delete(h.t, class) // other scenarios must not see a default class
 
 	unknown := h.newLoadBalancer("other", 80)
 	unknown.Spec.ClassName = "nonesuch"
@@ -180,7 +184,8 @@ func classless(h *hub) {
 	h.waitFor(unknown, "Accepted=False/ClassNotFound", "Ready=False/ClassNotFound")
 }
 
-// suspended: nothing new is granted, what is held is kept.
+// testSuspendedTenant checks that a suspended Tenant's LoadBalancer stops serving but keeps its
+// address.
 func suspended(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.32/30")
@@ -197,7 +202,8 @@ func suspended(h *hub) {
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }
 
-// retold: an event about a LoadBalancer that no agent made is counted when it comes again.
+// testEventSeries checks that repeated events on a user-created LoadBalancer are combined into a
+// series.
 func retold(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.144/30")
@@ -214,7 +220,7 @@ func retold(h *hub) {
 		}
 		h.waitFor(l, want)
 	}
-	poll.Eventually(h.t, soon, "one event that came twice", func(ctx ctx) error {
+	poll.Eventually(h.t, soon, "an event series with count 2", func(ctx ctx) error {
 		list := &eventsv1.EventList{}
 		if err := h.API.List(ctx, list, client.InNamespace(h.name)); err != nil {
 			return err

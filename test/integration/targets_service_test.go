@@ -19,7 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// machinesOf is a scene of a class without proxies: its Cluster names the LoadBalancer.
+// newFixtureForClass creates a class that uses no proxies, a Cluster and its control plane
+// LoadBalancer.
 func (h *hub) machinesOf(class *v1alpha1.LoadBalancerClass, change ...func(*clusterv1.LoadBalancer)) *fleetOf {
 	h.t.Helper()
 	c := h.newCluster("prod", nil)
@@ -37,7 +38,6 @@ func (h *hub) machinesOf(class *v1alpha1.LoadBalancerClass, change ...func(*clus
 	return f
 }
 
-// drainFor sets how long connections of a member that leaves have.
 func (f *fleetOf) drainFor(d time.Duration) {
 	f.t.Helper()
 	f.change(f.lb, func(o client.Object) {
@@ -45,7 +45,8 @@ func (f *fleetOf) drainFor(d time.Duration) {
 	})
 }
 
-// drains waits until a Machine is held, and the LoadBalancer says by what. It returns the message.
+// waitForDraining waits until the Machine is draining with a message that contains want, and checks
+// that it still has its hook. It returns the message.
 func (f *fleetOf) drains(m *unstructured.Unstructured, want string) (message string) {
 	f.t.Helper()
 	f.until(m.GetName()+" to drain, "+want, func(ctx ctx) error {
@@ -61,12 +62,12 @@ func (f *fleetOf) drains(m *unstructured.Unstructured, want string) (message str
 		return fmt.Errorf("%+v", f.lb.Status.Targets)
 	})
 	if still, err := f.hooked(f.t.Context(), m); err != nil || !still {
-		f.t.Errorf("Machine %s isn't held: %v, %v", m.GetName(), m.GetAnnotations(), err)
+		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}
 	return message
 }
 
-// annotated gives a Machine an annotation; "-" takes it off.
+// annotate sets an annotation on a Machine. The value "-" removes it.
 func (f *fleetOf) annotated(m *unstructured.Unstructured, key, value string) {
 	f.t.Helper()
 	f.change(m, func(o client.Object) {
@@ -81,8 +82,9 @@ func (f *fleetOf) annotated(m *unstructured.Unstructured, key, value string) {
 	})
 }
 
-// machinesByService: a Service of the hub sends to the Machines. One that leaves gets no new connection at once, and is held until no
-// EndpointSlice has it ready and connections had their time; over a restart of the manager, too.
+// testMachinesWithServiceBackend checks that, with the Service backend, a deleted Machine keeps its
+// hook until it is not ready in any EndpointSlice and the drain timeout has passed, even across a
+// manager restart.
 func machinesByService(h *hub, restart func(meanwhile func())) {
 	hour := func(l *clusterv1.LoadBalancer) { l.Spec.DrainTimeout = &metav1.Duration{Duration: time.Hour} }
 	f := h.machinesOf(h.newServiceClass("LoadBalancer"), hour)
@@ -94,19 +96,19 @@ func machinesByService(h *hub, restart func(meanwhile func())) {
 
 	f.Delete(f.t, one)
 	f.endpoints("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
-	before := f.drains(one, "no EndpointSlice has it ready any more")
+	before := f.drains(one, "the target gets no new connections")
 	seen := time.Now().Unix()
-	restart(func() { // the message is in whole seconds, and a manager starts in less
+	restart(func() { // the deadline in the message only changes after a full second
 		poll.Eventually(f.t, soon, "the next second", func(ctx) error {
 			if time.Now().Unix() == seen {
-				return errors.New("it is the same")
+				return errors.New("still the same second")
 			}
 			return nil
 		})
 	})
-	f.until("the next manager to count anew", func(ctx ctx) error {
-		if f.drains(one, "no EndpointSlice has it ready any more") == before {
-			return errors.New("it has not")
+	f.until("the new manager to restart the drain timeout", func(ctx ctx) error {
+		if f.drains(one, "the target gets no new connections") == before {
+			return errors.New("the deadline is unchanged")
 		}
 		return nil
 	})
@@ -118,7 +120,7 @@ func machinesByService(h *hub, restart func(meanwhile func())) {
 	f.places("a2=Serving")
 	f.endpoints("api", "10.0.0.2 ready serving")
 
-	// Whoever else has it ready for that Service sends to it.
+	// A ready endpoint in another controller's EndpointSlice also blocks the drain.
 	f.machine("a3", "prod")
 	f.states("a2=active", "a3=active")
 	yes, name, port := true, "other", int32(6443)
@@ -129,13 +131,13 @@ func machinesByService(h *hub, restart func(meanwhile func())) {
 	}
 	h.Create(h.t, theirs)
 	f.Delete(f.t, two)
-	f.drains(two, "EndpointSlice theirs has it ready")
+	f.drains(two, "still ready in EndpointSlice theirs")
 	h.Delete(h.t, theirs)
 	f.annotated(two, "example.com/look", "again")
 	f.unhooks(two)
 	f.collect(two)
 
-	// Disabled by a person, and the LoadBalancer's end.
+	// Disable and enable a Machine, then delete the LoadBalancer during a drain.
 	f.machine("a4", "prod")
 	f.states("a3=active", "a4=active")
 	three := f.newMachine("a3", "prod")
@@ -145,21 +147,22 @@ func machinesByService(h *hub, restart func(meanwhile func())) {
 	f.annotated(three, clusterv1.DisabledAnnotation, "-")
 	f.states("a3=active", "a4=active")
 	f.Delete(f.t, three)
-	f.drains(three, "no EndpointSlice has it ready any more")
+	f.drains(three, "the target gets no new connections")
 	h.Delete(h.t, f.lb)
 	f.unhooks(three)
 	h.WaitDeleted(h.t, f.lb)
 	f.endpoints("api")
 }
 
-// machinesBefore: while one Machine is ready by its Cluster's word, no other gets connections before it is.
+// testMachineReadiness checks that the Service backend derives endpoint readiness from the
+// Machines' APIServerPodHealthy condition.
 func machinesBefore(h *hub) {
 	f := h.machinesOf(h.newServiceClass("ClusterIP"))
 	one := f.machine("a1", "prod")
-	f.states("a1=active") // nobody says anything: all that there are serve
+	f.states("a1=active") // a Machine without the condition is active
 	f.condition(one, "APIServerPodHealthy", "True")
 	two := f.machine("a2", "prod")
-	f.states("a1=active", "a2=active") // nothing is said of it
+	f.states("a1=active", "a2=active") // even if other Machines have the condition
 	f.condition(two, "APIServerPodHealthy", "False")
 	f.states("a1=active", "a2=unhealthy")
 	f.endpoints("api", "10.0.0.1 ready serving", "10.0.0.2")
@@ -173,10 +176,10 @@ func machinesBefore(h *hub) {
 	f.endpoints("api", "10.0.0.1", "10.0.0.2 ready serving", "10.0.0.3 ready serving")
 }
 
-// condition has Cluster API say something of a Machine.
+// setMachineCondition replaces the Machine's conditions with the given one.
 func (f *fleetOf) condition(m *unstructured.Unstructured, kind, status string) {
 	f.t.Helper()
-	poll.Eventually(f.t, soon, "Machine "+m.GetName()+" to say "+kind, func(ctx ctx) error {
+	poll.Eventually(f.t, soon, "Machine "+m.GetName()+" to have condition "+kind, func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
@@ -189,7 +192,8 @@ func (f *fleetOf) condition(m *unstructured.Unstructured, kind, status string) {
 	})
 }
 
-// restarting returns what stops the manager that runs, and starts another one after what happens meanwhile.
+// restarter returns a function that stops the current manager, calls meanwhile and starts a new
+// manager.
 func (h *hub) restarting(stop func()) func(meanwhile func()) {
 	return func(meanwhile func()) {
 		stop()

@@ -14,7 +14,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// waits has the LoadBalancer wait for that long, and do that then.
 func (f *fleetOf) waits(wait time.Duration, then clusterv1.OnMaxWait) {
 	f.t.Helper()
 	f.change(f.lb, func(o client.Object) {
@@ -22,7 +21,6 @@ func (f *fleetOf) waits(wait time.Duration, then clusterv1.OnMaxWait) {
 	})
 }
 
-// holds has the LoadBalancer hold Machines by a hook of that type.
 func (f *fleetOf) holds(by clusterv1.HookType) {
 	f.t.Helper()
 	f.change(f.lb, func(o client.Object) {
@@ -30,11 +28,12 @@ func (f *fleetOf) holds(by clusterv1.HookType) {
 	})
 }
 
-// hookTypes: a Machine is held by the hook that the LoadBalancer says. Where hooks are switched off none is, though it be drained.
+// testHookTypes checks that Machines get the configured hook type, and are still drained when hooks
+// are disabled.
 func hookTypes(f *fleetOf) {
 	one, two := f.machine("a1", "prod"), f.machine("a2", "prod")
 	f.states("a1=active", "a2=active")
-	// Cluster API's names.
+	// Cluster API defines these annotation prefixes.
 	const drain, terminate = "pre-drain.delete.hook.machine.cluster.x-k8s.io", "pre-terminate.delete.hook.machine.cluster.x-k8s.io"
 	hooks := func(m *unstructured.Unstructured, want ...string) {
 		f.t.Helper()
@@ -48,7 +47,7 @@ func hookTypes(f *fleetOf) {
 				}
 			}
 			if err == nil && !slices.Equal(got, want) {
-				err = fmt.Errorf("it has %v", got)
+				err = fmt.Errorf("got %v", got)
 			}
 			return err
 		})
@@ -76,7 +75,8 @@ func hookTypes(f *fleetOf) {
 	f.places("a3=Serving")
 }
 
-// leavingControlPlane: one whose control plane object alone is being deleted waits for nobody either.
+// testControlPlaneDeletion checks that hooks are removed without waiting for a drain when the
+// control plane object is being deleted.
 func leavingControlPlane(f *fleetOf) {
 	c := f.newCluster("prod", nil)
 	f.change(c, func(o client.Object) {
