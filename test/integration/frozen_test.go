@@ -155,7 +155,7 @@ func restoring(h *hub) {
 	h.says("Degraded=True/Restoring", "spec.restoring")
 	fresh := h.loadBalancer("new", 80)
 	h.waitFor(fresh, "AddressGranted=False/Pending")
-	wish := h.newLoadBalancer("wish", 80)
+	wish := h.newLoadBalancer("requesting", 80)
 	wish.Spec.Addresses = []string{"192.0.2.189"}
 	h.Create(h.t, wish)
 	h.waitFor(wish, "AddressGranted=True")

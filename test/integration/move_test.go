@@ -36,7 +36,7 @@ func takenAlong(h *hub) {
 	kubetest.Wait(h.t, h.API, address, "Moved", isMoved)
 	again := h.loadBalancer("web", 80)
 	h.waitFor(again, "AddressGranted=False/PoolExhausted")
-	wish := h.newLoadBalancer("wish", 80)
+	wish := h.newLoadBalancer("requesting", 80)
 	wish.Spec.Addresses = []string{address.Name}
 	h.Create(h.t, wish)
 	h.waitFor(wish, "AddressGranted=False/AddressInUse")

@@ -479,7 +479,7 @@ func machineSelectors(f *fleetOf) {
 	f.places("a1=Serving", "a3=Serving")
 	leaves(third)
 	f.places("a1=Serving")
-	selects(&metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ClusterNameLabel: "nobody"}}, "")
+	selects(&metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ClusterNameLabel: "nonexistent"}}, "")
 	f.followed("False/ClusterNotFound")
 	f.places("a1=Serving")
 	selects(&metav1.LabelSelector{MatchLabels: map[string]string{"app": "nothing"}}, "prod")
