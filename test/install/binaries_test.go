@@ -18,7 +18,7 @@ import (
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 )
 
-// Built once by TestMain, before any test.
+// TestMain sets the paths of the repository root and the two binaries.
 var root, fairlead, kustomize string
 
 func TestMain(m *testing.M) {
@@ -60,7 +60,7 @@ func build(ctx context.Context, dir, out, pkg string) error {
 	return nil
 }
 
-// render is what kustomize makes of a folder of config/, in the order in which it is applied.
+// render runs kustomize on a directory in config/ and returns the objects in apply order.
 func render(t *testing.T, folder string) []*unstructured.Unstructured {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), kustomize, "build", filepath.Join(root, "config", folder))

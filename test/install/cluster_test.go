@@ -23,22 +23,21 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-// soon bounds waits; it is never a claim.
 const soon = 60 * time.Second
 
-// cluster is a control plane that holds Pods to their namespaces' rules, and a client that may do everything.
+// cluster is a control plane with Pod Security admission enabled.
 type cluster struct {
 	*kubetest.Cluster
 }
 
 func start(t *testing.T, name string) *cluster {
 	t.Helper()
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // Without a logger, controller-runtime prints a stack trace.
 	return &cluster{kubetest.StartCluster(t, testkit.Options{Name: name, PodSecurity: true, PriorityAndFairness: true})}
 }
 
-// apply applies objects in their order as `kubectl apply --server-side` does, and once more without writing them: a field that
-// isn't known, or that the API server changes, is an error.
+// apply applies objects in order with server-side apply, then repeats that as a dry run. The test
+// fails if an object is invalid or its generation changes.
 func (c *cluster) apply(t *testing.T, objects []*unstructured.Unstructured) {
 	t.Helper()
 	for _, o := range objects {
@@ -48,7 +47,7 @@ func (c *cluster) apply(t *testing.T, objects []*unstructured.Unstructured) {
 			if apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
 				t.Fatalf("%s: %v", what, err)
 			}
-			return err // a kind whose definition was applied just now isn't served yet
+			return err // Retry, because a new CRD may not be established yet.
 		})
 	}
 	for _, o := range objects {
@@ -71,27 +70,27 @@ func (c *cluster) get(t *testing.T, o *unstructured.Unstructured) *unstructured.
 	return u
 }
 
-// create creates what a text says.
+// create creates an object from a YAML manifest.
 func (c *cluster) create(t *testing.T, text string) {
 	t.Helper()
 	c.Create(t, kubetest.Parse(t, text))
 }
 
-// account makes a ServiceAccount, and returns its kubeconfig; one that is there already is taken as it is.
+// account creates a ServiceAccount if needed and returns the path of its kubeconfig.
 func (c *cluster) account(t *testing.T, namespace, name string) string {
 	t.Helper()
 	c.Ensure(t, kubetest.Namespace(namespace), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 	return c.KubeconfigFor(t, namespace, name)
 }
 
-// template is the Pod that a Deployment or DaemonSet of these objects makes.
+// template returns the name and Pod template of the first object of the given kind.
 func template(t *testing.T, objects []*unstructured.Unstructured, kind string) (types.NamespacedName, corev1.PodTemplateSpec) {
 	t.Helper()
 	for _, o := range objects {
 		if o.GetKind() != kind {
 			continue
 		}
-		w := appsv1.Deployment{} // a DaemonSet's template is at the same place
+		w := appsv1.Deployment{} // DaemonSets also use spec.template.
 		spec, _, err := unstructured.NestedMap(o.Object, "spec", "template")
 		if err == nil {
 			err = runtime.DefaultUnstructuredConverter.FromUnstructured(spec, &w.Spec.Template)
@@ -103,15 +102,15 @@ func template(t *testing.T, objects []*unstructured.Unstructured, kind string) (
 	return types.NamespacedName{}, corev1.PodTemplateSpec{}
 }
 
-// admits checks that the namespace takes such Pods. Only its rules are asked: nothing is started.
+// checkPodAdmitted uses a dry run to check that the namespace admits a Pod with this template.
 func (c *cluster) admits(t *testing.T, namespace string, p corev1.PodTemplateSpec) {
 	t.Helper()
 	pod := &corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
 	pod.Namespace, pod.Name = namespace, "one"
-	poll.Eventually(t, soon, "namespace "+namespace+" to let in the Pod", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "namespace "+namespace+" to admit the Pod", func(ctx context.Context) error {
 		err := c.API.Create(ctx, pod.DeepCopy(), client.DryRunAll)
 		if apierrors.IsForbidden(err) {
-			return err // for as long as the namespace's account is not made; else this says what isn't allowed
+			return err // Retry, because the ServiceAccount may not exist yet.
 		}
 		kubetest.Must(t, err)
 		return nil

@@ -1,5 +1,4 @@
-// Package install installs Fairlead as config/ and docs/getting-started.md say: the manifests are rendered by kustomize, applied to
-// real API servers, and what they start is started as they say, under the identities and rights that they give, with
-// this machine's addresses and folders in place of a Pod's. What config/prometheus and config/dashboard ask is held to
-// what these processes show.
+// Package install tests the manifests in config/. It renders them with kustomize, applies them to
+// real API servers, and runs their containers as local processes with the same arguments and RBAC
+// permissions. It also checks that the alerts and the dashboard use only exported metrics.
 package install

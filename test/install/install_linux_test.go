@@ -25,7 +25,7 @@ const (
 	proxyName  = "edge-1"
 )
 
-// TestInstall installs a hub, a tenant's cluster and a proxy from config/ alone, and has a Service served.
+// TestInstall installs a hub, a tenant cluster and a proxy from config/ and exposes a Service.
 func TestInstall(t *testing.T) {
 	hub, tenant := start(t, "hub"), start(t, "tenant")
 	forHub, forTenant, forHosts := render(t, "default"), render(t, "agent"), render(t, "proxy")
@@ -46,7 +46,7 @@ func TestInstall(t *testing.T) {
 		a[3] = last
 		return netip.AddrFrom4(a)
 	}
-	// A Pod's own account.
+	// pod returns an environment that authenticates as the Pod's ServiceAccount.
 	pod := func(c *cluster, key types.NamespacedName, p corev1.PodTemplateSpec) []string {
 		path, err := c.ServiceAccountKubeconfig(t.Context(), key.Namespace, p.Spec.ServiceAccountName)
 		if err != nil {
@@ -70,7 +70,7 @@ func TestInstall(t *testing.T) {
 		runContainer(t, "agent-1", agentPod, address(tenant, 201), pod(tenant, agentKey, agentPod), "/etc/fairlead/hub/kubeconfig", agentInHub),
 		runContainer(t, "agent-2", agentPod, address(tenant, 202), pod(tenant, agentKey, agentPod), "/etc/fairlead/hub/kubeconfig", agentInHub),
 	}
-	// Addresses of the host's loopback: the data plane in the kernel would need a network namespace.
+	// Use the builtin data plane on loopback, because nftables would need a network namespace.
 	proxy := runContainer(t, proxyName, proxyPod, address(hub, 203), nil,
 		"$(NODE_NAME)", proxyName, "$(HOST_IP)", address(hub, 203).String(), "$(ZONE)", "", "--dataplane=nftables", "--dataplane=builtin",
 		"/etc/fairlead/hub.kubeconfig", hub.account(t, "fairlead-proxies", proxyName), "/var/lib/fairlead", t.TempDir())
@@ -79,14 +79,15 @@ func TestInstall(t *testing.T) {
 		p.probe(t)
 	}
 
-	// What an agent finds when it begins isn't measured: one that leads and has begun says what it makes of a Service.
+	// The agent does not measure propagation for Services that exist at startup. Wait for a condition
+	// on a throwaway Service, which shows that the leader has started.
 	tenant.create(t, `{apiVersion: v1, kind: Service, metadata: {name: first, namespace: default}, spec: {type: LoadBalancer, loadBalancerClass: fairlead.dev/nowhere, ports: [{port: 8080}]}}`)
 	tenant.serviceThat(t, "first", somethingSaid)
 
 	tenant.create(t, service("web"))
 	web := tenant.served(t, "web", 8080)
 	if web.Status.LoadBalancer.Ingress[0].IP != served.String() {
-		t.Errorf("it is served at %s", web.Status.LoadBalancer.Ingress[0].IP)
+		t.Errorf("got ingress IP %s, want %s", web.Status.LoadBalancer.Ingress[0].IP, served)
 	}
 	was := client.MergeFrom(web.DeepCopy())
 	web.Spec.Ports = append(web.Spec.Ports, corev1.ServicePort{Name: "admin", Port: 9090})
@@ -94,7 +95,7 @@ func TestInstall(t *testing.T) {
 		t.Fatal(err)
 	}
 	tenant.served(t, "web", 9090)
-	// There is one address only.
+	// The pool has only one address, so this Service stays pending.
 	tenant.create(t, service("waits"))
 	tenant.serviceThat(t, "waits", somethingSaid)
 
@@ -110,20 +111,20 @@ func TestInstall(t *testing.T) {
 	}
 	for _, event := range []string{"created", "changed"} {
 		if n := shown.value("fairlead_agent_propagation_seconds_count", map[string]string{"tenant": tenantName, "event": event}); n != 1 {
-			t.Errorf("%v Services are measured that were %s, want 1", n, event)
+			t.Errorf("got %v propagation samples for event %s, want 1", n, event)
 		}
 	}
-	t.Run("a unit of systemd", func(t *testing.T) { testUnit(t, hub) })
+	t.Run("systemd unit", func(t *testing.T) { testUnit(t, hub) })
 	for _, p := range all {
 		p.unhindered(t)
 	}
-	t.Run("what is asked is shown", func(t *testing.T) { testQueries(t, shown) })
-	t.Run("what is shown is documented", func(t *testing.T) { testDocumented(t, shown, of) })
+	t.Run("queries use exported metrics", func(t *testing.T) { testQueries(t, shown) })
+	t.Run("metrics are documented", func(t *testing.T) { testDocumented(t, shown, of) })
 }
 
 func somethingSaid(s *corev1.Service) error {
 	if len(s.Status.Conditions) == 0 {
-		return errors.New("nothing is said of it")
+		return errors.New("the Service has no conditions")
 	}
 	return nil
 }
@@ -132,7 +133,7 @@ func service(name string) string {
 	return `{apiVersion: v1, kind: Service, metadata: {name: ` + name + `, namespace: default}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{name: http, port: 8080}]}}`
 }
 
-// hasPods checks that a Deployment's Pods were let in; there is no host for them to run on.
+// waitForPods waits until a Deployment's Pods are created. They do not need to run.
 func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
 	t.Helper()
 	poll.Eventually(t, soon, key.String()+" to have its Pods", func(ctx context.Context) error {
@@ -141,13 +142,13 @@ func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
 			return err
 		}
 		if d.Status.Replicas != 2 {
-			return fmt.Errorf("it has %d: %+v", d.Status.Replicas, d.Status.Conditions)
+			return fmt.Errorf("got %d replicas, want 2: %+v", d.Status.Replicas, d.Status.Conditions)
 		}
 		return nil
 	})
 }
 
-// served waits until a Service is served at a port.
+// waitForServicePort waits until a Service's status reports the port without an error.
 func (c *cluster) served(t *testing.T, name string, port int32) *corev1.Service {
 	t.Helper()
 	return c.serviceThat(t, name, func(s *corev1.Service) error {
@@ -158,7 +159,7 @@ func (c *cluster) served(t *testing.T, name string, port int32) *corev1.Service 
 				}
 			}
 		}
-		return fmt.Errorf("its status is %+v", s.Status)
+		return fmt.Errorf("unexpected status %+v", s.Status)
 	})
 }
 
@@ -174,7 +175,7 @@ func (c *cluster) serviceThat(t *testing.T, name string, is func(*corev1.Service
 	return s
 }
 
-// reader is the token of somebody who may read metrics, by the role that is installed for that.
+// metricsReaderToken returns a token that is bound to the fairlead-metrics-reader ClusterRole.
 func (c *cluster) reader(t *testing.T) string {
 	t.Helper()
 	kubeconfig := c.account(t, "monitoring", "prometheus")

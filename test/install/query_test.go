@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// query is what a PromQL expression asks for. It is read by its words alone: the names of samples, their matchers, and
-// what is grouped by.
+// query holds the metric names and labels that a PromQL expression uses. They are extracted with
+// regular expressions instead of a full parser.
 type query struct {
-	samples map[string][]string // labels that are matched
+	samples map[string][]string // Maps each metric to the labels in its matchers.
 	grouped []string
 }
 
@@ -31,7 +31,7 @@ func parseQuery(expression string) (query, error) {
 	q := query{samples: map[string][]string{}}
 	e := text.ReplaceAllString(expression, `""`)
 	if strings.Count(e, "(") != strings.Count(e, ")") || strings.Count(e, "{") != strings.Count(e, "}") || strings.Count(e, "[") != strings.Count(e, "]") {
-		return q, fmt.Errorf("its brackets don't match")
+		return q, fmt.Errorf("unbalanced brackets")
 	}
 	e = number.ReplaceAllString(duration.ReplaceAllString(e, ""), "")
 	for _, m := range grouping.FindAllStringSubmatch(e, -1) {
@@ -50,7 +50,7 @@ func parseQuery(expression string) (query, error) {
 		q.samples[name] = append(q.samples[name], labelsIn(matchers)...)
 	}
 	if len(q.samples) == 0 {
-		return q, fmt.Errorf("it asks for nothing")
+		return q, fmt.Errorf("the query selects no metrics")
 	}
 	return q, nil
 }
@@ -63,30 +63,31 @@ func labelsIn(matchers string) []string {
 	return labels
 }
 
-// scraped are the labels that config/prometheus/scrape.yaml gives to all that it reads.
+// scrapeLabels are the labels that config/prometheus/scrape.yaml adds to every metric.
 var scraped = []string{"job", "instance", "namespace", "pod", "node"}
 
-// check says what of a query nobody shows; labels are those of a sample.
+// check returns an error if the query uses a metric or label that the labels function does not
+// know.
 func (q query) check(labels func(sample string) (map[string]bool, bool)) error {
 	all := map[string]bool{}
 	for name, matched := range q.samples {
 		has, known := labels(name)
 		if !known {
-			return fmt.Errorf("nobody shows %s", name)
+			return fmt.Errorf("unknown metric %s", name)
 		}
 		for _, l := range scraped {
 			has[l] = true
 		}
 		for _, l := range matched {
 			if !has[l] {
-				return fmt.Errorf("%s has no label %s, but %q", name, l, slices.Sorted(maps.Keys(has)))
+				return fmt.Errorf("%s has no label %s; its labels are %q", name, l, slices.Sorted(maps.Keys(has)))
 			}
 		}
 		maps.Copy(all, has)
 	}
 	for _, l := range q.grouped {
 		if !all[l] {
-			return fmt.Errorf("nothing of it has a label %s", l)
+			return fmt.Errorf("unknown grouping label %s", l)
 		}
 	}
 	return nil

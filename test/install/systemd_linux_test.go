@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testUnit has the unit of the data plane builtin serve a port below 1024 on a host of its own, and be upgraded, killed and taken away as
-// docs/running-proxies.md says.
+// testUnit runs the builtin data plane's systemd unit on a simulated host. The proxy serves a
+// privileged port and is then upgraded, killed and decommissioned.
 func testUnit(t *testing.T, hub *cluster) {
 	const name, own, member, assigned = "metal-1", "192.0.2.20", "192.0.2.30", "198.51.100.7"
 	network := netns.New()
@@ -72,43 +72,43 @@ func testUnit(t *testing.T, hub *cluster) {
 	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: web, namespace: metal}, spec: {role: Workload, className: metal, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 80, targetPort: 8080}]}}`)
 	hub.programmed(t, "web")
 	if got, want := status(t, old, "Uid"), fmt.Sprint(host.user); got != want {
-		t.Errorf("it runs as user %s, want %s", got, want)
+		t.Errorf("the proxy runs as user %s, want %s", got, want)
 	}
 	if got := status(t, old, "CapEff"); got != "0000000000000400" || status(t, old, "CapBnd") != got || status(t, old, "NoNewPrivs") != "1" {
-		t.Errorf("it has the capabilities %s, want CAP_NET_BIND_SERVICE alone", got)
+		t.Errorf("got capabilities %s, want only CAP_NET_BIND_SERVICE", got)
 	}
 	since := began(t.Context(), t, ns)
 	open := dialEcho(t, ns, own+":80")
 	open.says(t, "before")
 
-	// The next version takes over. The connection goes on in the old one, which ends with it.
+	// Hot restart into the next version. The old process exits when its last connection closes.
 	second := host.start(t, u, "1.5")
-	poll.Eventually(t, soon, "the next version to be ready, and show that", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the new process to be ready and serve metrics", func(ctx context.Context) error {
 		if now := began(ctx, t, ns); now == 0 || now == since {
-			return fmt.Errorf("who shows metrics has begun at %v", now)
+			return fmt.Errorf("got process start time %v, want a new one", now)
 		}
 		return nil
 	})
 	open.says(t, "meanwhile")
-	dialEcho(t, ns, own+":80").says(t, "of the next")
+	dialEcho(t, ns, own+":80").says(t, "after the hot restart")
 	if !old.Running() {
-		t.Error("the old version has ended before its last connection")
+		t.Error("the old process exited before its last connection closed")
 	}
 	if err := open.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := old.Wait(within(t)); err != nil {
-		t.Errorf("systemd would start the old version again: %v", err)
+		t.Errorf("the old process failed, so systemd would restart it: %v", err)
 	}
 
-	// It is killed, and started again with what it left.
+	// Kill the proxy and restart it with the same state directory.
 	if err := second.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "it to serve again", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the proxy to accept connections again", func(ctx context.Context) error {
 		c, err := ns.Dial(ctx, net.Dialer{}, "tcp", own+":80")
 		if err == nil {
 			err = c.Close()
@@ -116,11 +116,12 @@ func testUnit(t *testing.T, hub *cluster) {
 		return err
 	})
 
-	// Addresses are put on the host with one capability more, as the unit's comment says; without it nothing else is lost.
+	// Assigning addresses to the host requires CAP_NET_ADMIN. The port status must report that it is
+	// missing.
 	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: put, namespace: metal}, spec: {role: Workload, className: put, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 443, targetPort: 8080}]}}`)
 	hub.loadBalancerThat(t, "put", func(l *clusterv1.LoadBalancer) error {
 		if p := l.Status.Ports; len(p) != 1 || !strings.Contains(p[0].Message, "CAP_NET_ADMIN") {
-			return fmt.Errorf("nothing says that the proxy lacks CAP_NET_ADMIN: %+v", l.Status)
+			return fmt.Errorf("the status does not mention CAP_NET_ADMIN: %+v", l.Status)
 		}
 		return nil
 	})
@@ -129,28 +130,27 @@ func testUnit(t *testing.T, hub *cluster) {
 	}
 	third := host.start(t, u, "1.6")
 	hub.programmed(t, "put")
-	dialEcho(t, ns, assigned+":443").says(t, "at an address that was put there")
+	dialEcho(t, ns, assigned+":443").says(t, "on an assigned address")
 	if err := second.Wait(within(t)); err != nil {
 		t.Error(err)
 	}
 
 	leave := []string{"/opt/fairlead/1.6/fairlead", "proxy", "leave", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
 	root := unit{"UMask": "0022", "StateDirectory": "fairlead"}
-	if err := host.run(t, root, leave...).Wait(within(t)); err == nil || !strings.Contains(err.Error(), "run this as its user") {
-		t.Errorf("root is told %v", err)
+	if err := host.run(t, root, leave...).Wait(within(t)); err == nil || !strings.Contains(err.Error(), "run this command as that user") {
+		t.Errorf("decommissioning as root: got %v, want an error about the wrong user", err)
 	}
 	if err := host.run(t, u, leave...).Wait(within(t)); err != nil {
-		t.Errorf("it can't leave: %v", err)
+		t.Errorf("decommissioning the proxy: %v", err)
 	}
 	if err := third.Wait(within(t)); err != nil {
-		t.Errorf("systemd would start again what has left: %v", err)
+		t.Errorf("the decommissioned proxy failed, so systemd would restart it: %v", err)
 	}
 	if left, err := ns.Addresses(); err != nil || len(left) != 2 {
-		t.Errorf("the host has %v, %v", left, err)
+		t.Errorf("got host addresses %v (error: %v), want the original two", left, err)
 	}
 }
 
-// within bounds a wait.
 func within(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), soon)
@@ -158,12 +158,12 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-// programmed waits until a LoadBalancer of the host's is served.
+// waitForProgrammed waits until a LoadBalancer is Programmed and has no port errors.
 func (c *cluster) programmed(t *testing.T, name string) {
 	t.Helper()
 	c.loadBalancerThat(t, name, func(l *clusterv1.LoadBalancer) error {
 		if !meta.IsStatusConditionTrue(l.Status.Conditions, clusterv1.ConditionProgrammed) {
-			return fmt.Errorf("its status is %+v", l.Status)
+			return fmt.Errorf("unexpected status %+v", l.Status)
 		}
 		for _, p := range l.Status.Ports {
 			if p.Error != "" {
@@ -185,7 +185,7 @@ func (c *cluster) loadBalancerThat(t *testing.T, name string, is func(*clusterv1
 	})
 }
 
-// status is what the kernel says of a process.
+// procStatus returns a field of /proc/PID/status.
 func status(t *testing.T, p *testkit.Process, key string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("/proc", fmt.Sprint(p.PID()), "status"))
@@ -201,7 +201,8 @@ func status(t *testing.T, p *testkit.Process, key string) string {
 	return ""
 }
 
-// began is when the process began that shows metrics in a namespace, where it is ready; 0: there is none.
+// proxyStartTime returns the start time of the proxy that serves metrics in ns, or 0 if none is
+// ready.
 func began(ctx context.Context, t *testing.T, ns *netns.Namespace) float64 {
 	t.Helper()
 	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -227,7 +228,7 @@ func began(ctx context.Context, t *testing.T, ns *netns.Namespace) float64 {
 	return shown.value("process_start_time_seconds", nil)
 }
 
-// serveEcho says again what it is told, at an address of a namespace.
+// serveEcho starts a TCP echo server in a network namespace.
 func serveEcho(t *testing.T, ns *netns.Namespace, address string) {
 	t.Helper()
 	l, err := ns.Listen("tcp", address)
@@ -243,13 +244,13 @@ func serveEcho(t *testing.T, ns *netns.Namespace, address string) {
 			}
 			go func() {
 				defer c.Close()
-				_, _ = io.Copy(c, c) // until the client has no more to say
+				_, _ = io.Copy(c, c)
 			}()
 		}
 	}()
 }
 
-// echo is a connection to what serveEcho serves.
+// echo is a connection to the echo server.
 type echo struct{ net.Conn }
 
 func dialEcho(t *testing.T, ns *netns.Namespace, address string) echo {

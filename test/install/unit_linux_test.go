@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unit is a file of config/systemd: what each setting of its section Service says, the last time that it is there.
+// unit holds the [Service] settings of a systemd unit. The last occurrence of a key wins.
 type unit map[string]string
 
 func readUnit(t *testing.T, name string) unit {
@@ -37,7 +37,6 @@ func readUnit(t *testing.T, name string) unit {
 	return u
 }
 
-// known are the capabilities that units name.
 var known = map[string]uintptr{
 	"CAP_NET_ADMIN": unix.CAP_NET_ADMIN, "CAP_NET_BIND_SERVICE": unix.CAP_NET_BIND_SERVICE, "CAP_NET_RAW": unix.CAP_NET_RAW, "CAP_SYS_ADMIN": unix.CAP_SYS_ADMIN,
 }
@@ -47,15 +46,15 @@ func (u unit) capabilities(t *testing.T, key string) (all []uintptr) {
 	for _, name := range strings.Fields(u[key]) {
 		c, ok := known[name]
 		if !ok {
-			t.Fatalf("%s: %s is not known", key, name)
+			t.Fatalf("%s: unknown capability %s", key, name)
 		}
 		all = append(all, c)
 	}
 	return all
 }
 
-// plainHost is a host without Kubernetes, on which units run: a network of its own, and a tree of files in which there is nothing but what
-// docs/getting-started.md puts there. Its user fairlead has a number that nobody has.
+// plainHost simulates a host without Kubernetes. It has its own network namespace, a minimal root
+// file system, and a fairlead user with an otherwise unused UID.
 type plainHost struct {
 	*netns.Namespace
 	name, root string
@@ -71,11 +70,11 @@ func newPlainHost(t *testing.T, name string, ns *netns.Namespace) *plainHost {
 	for _, dir := range []string{"proc", "sys", "tmp", "opt", "etc/fairlead", "usr/local/bin", "var/lib"} {
 		kubetest.Must(t, os.MkdirAll(filepath.Join(h.root, dir), 0o755))
 	}
-	h.file(t, "dev/null", nil, 0o644, 0) // for a mount
+	h.file(t, "dev/null", nil, 0o644, 0) // Mount point for /dev/null.
 	return h
 }
 
-// file puts a file there, of root and a group.
+// writeFile creates a file on the host, owned by root and the given group.
 func (h *plainHost) file(t *testing.T, path string, content []byte, mode os.FileMode, group int) {
 	t.Helper()
 	at := filepath.Join(h.root, path)
@@ -86,8 +85,8 @@ func (h *plainHost) file(t *testing.T, path string, content []byte, mode os.File
 	}
 }
 
-// start runs an instance of a unit as the unit says: its command with its environment file, its user, umask, capabilities and state
-// directory, in a file system that it may write nothing else of. systemd's filters of system calls and address families are not here.
+// start runs an instance of a unit like systemd would, with its environment file, user, umask,
+// capabilities and state directory. It does not apply system call or address family filters.
 func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Process {
 	t.Helper()
 	environment := map[string]string{}
@@ -110,7 +109,7 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 	return h.run(t, u, words...)
 }
 
-// id is the number of a unit's user.
+// uid returns the numeric ID of the unit's user.
 func (h *plainHost) id(t *testing.T, u unit) int {
 	t.Helper()
 	id, ok := map[string]int{"": 0, "fairlead": h.user}[u["User"]]
@@ -120,7 +119,7 @@ func (h *plainHost) id(t *testing.T, u unit) int {
 	return id
 }
 
-// run runs a command as a unit's user, and in all else as that says.
+// run starts a command with the unit's user and sandbox settings.
 func (h *plainHost) run(t *testing.T, u unit, words ...string) *testkit.Process {
 	t.Helper()
 	id := h.id(t, u)
@@ -152,16 +151,17 @@ func octal(t *testing.T, mode string) int {
 	return int(n)
 }
 
-// confined is what the thread enters that starts a unit's process.
+// sandbox is the restricted environment in which a unit's process starts.
 type confined struct {
 	*plainHost
 	umask int
-	// state is the one directory that may be written where strict.
+	// state is the state directory, which stays writable with ProtectSystem=strict.
 	state                string
 	strict, noPrivileges bool
 }
 
-// Enter implements testkit.Host: the thread has the host's network, name and files, and those alone.
+// Enter implements testkit.Host. It switches the calling thread to the host's network namespace,
+// hostname and root directory.
 func (c confined) Enter() error {
 	if err := c.Namespace.Enter(); err != nil {
 		return err
@@ -190,10 +190,10 @@ func (c confined) Enter() error {
 	}
 	for i, step := range steps {
 		if err := step(); err != nil {
-			return fmt.Errorf("step %d into host %s: %w", i, c.name, err)
+			return fmt.Errorf("step %d of entering host %s: %w", i, c.name, err)
 		}
 	}
-	unix.Umask(c.umask) // of this thread alone, since it shares no file system's root
+	unix.Umask(c.umask) // After unsharing CLONE_FS, this affects only the calling thread.
 	if c.noPrivileges {
 		return unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	}

@@ -28,15 +28,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// cantFile is what a proxy logs where its last-good file can't be written.
-const cantFile = "last-good file can't be written"
+// checkpointWriteFailed is the message that a proxy logs when it cannot write its checkpoint.
+const cantFile = "failed to write checkpoint; status reporting is paused"
 
 // smallDisk mounts a file system of 128 KiB. It needs root.
 func smallDisk(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=128k,mode=0700"); err != nil {
-		t.Fatalf("mounting a small disk, as root: %v", err)
+		t.Fatalf("mounting tmpfs (requires root): %v", err)
 	}
 	t.Cleanup(func() {
 		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
@@ -46,7 +46,7 @@ func smallDisk(t *testing.T) string {
 	return dir
 }
 
-// fill leaves no page of a disk free.
+// fill uses up all free space in dir and returns the path of the file that it wrote.
 func fill(t *testing.T, dir string) (ballast string) {
 	t.Helper()
 	ballast = filepath.Join(dir, "ballast")
@@ -62,8 +62,9 @@ func fill(t *testing.T, dir string) (ballast string) {
 	}
 }
 
-// A proxy whose disk is full serves on and follows the hub, but says nothing that a restart from its file would undo: an address
-// that it has let go of isn't free. It says why, once, and goes on when there is room.
+// TestFullDisk checks that a proxy with a full disk keeps applying changes but does not confirm
+// address releases, which a restart from its stale checkpoint would undo. The proxy must log the
+// error once and recover when space is available.
 func TestFullDisk(t *testing.T) {
 	h := startHubWithManager(t)
 	dir, log := smallDisk(t), filepath.Join(t.TempDir(), "edge-1.log")
@@ -86,43 +87,44 @@ func TestFullDisk(t *testing.T) {
 		h.served(l)
 		added++
 	}
-	// The file's last page has room for a few.
+	// A few more objects may fit into the checkpoint's last page.
 	for said(t, log) == 0 {
 		if more(); added > 30 {
-			t.Fatal("the disk is full, and the file is written")
+			t.Fatal("the proxy logged no checkpoint error although the disk is full")
 		}
 	}
 	more()
 	h.Delete(t, first)
-	poll.Eventually(h.t, soon, "the first to be refused, and its address to be let go of", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "the first address to refuse connections and be Releasing", func(ctx context.Context) error {
 		if err := answers(ctx, at); !errors.Is(err, syscall.ECONNREFUSED) {
 			return fmt.Errorf("got %v", err)
 		}
 		return h.releasing(ctx, at)
 	})
-	// As often as it tries in that time, it must not say that it has let go.
+	// The address must stay Releasing while the proxy retries the write.
 	for end := time.Now().Add(6 * time.Second); time.Now().Before(end); {
 		kubetest.Must(t, h.releasing(t.Context(), at))
 	}
-	poll.Eventually(h.t, soon, "the Proxy to say why", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "the Proxy to report the write error", func(ctx context.Context) error {
 		px := &v1alpha1.Proxy{}
 		if err := h.API.Get(ctx, client.ObjectKey{Name: "edge-1"}, px); err != nil {
 			return err
 		}
 		c := meta.FindStatusCondition(px.Status.Conditions, v1alpha1.ConditionReady)
 		if c == nil || c.Reason != "FileFailed" || !strings.Contains(c.Message, "no space left on device") || len(px.Status.AppliedResourceVersions) == 0 {
-			return fmt.Errorf("it says %+v, and through %+v", c, px.Status.AppliedResourceVersions)
+			return fmt.Errorf("got condition %+v and applied resource versions %+v", c, px.Status.AppliedResourceVersions)
 		}
 		return nil
 	})
 	if n := said(t, log); n != 1 {
-		t.Errorf("it is said %d times in the log, want once", n)
+		t.Errorf("the error was logged %d times, want once", n)
 	}
 	if n := metric(t, metrics, "fairlead_proxy_file_failures_total"); n < 2 {
-		t.Errorf("the metric of failures counts %v", n)
+		t.Errorf("got %v checkpoint write failures, want at least 2", n)
 	}
 
-	// A process that is killed meanwhile serves again: what the old file has, then what the hub says. It frees nothing either, and lives.
+	// After a crash, the proxy must start and apply changes despite the full disk. It still must not
+	// confirm the release.
 	kubetest.Must(t, proxy.Kill())
 	more()
 	if err := h.releasing(t.Context(), at); err != nil {
@@ -130,18 +132,18 @@ func TestFullDisk(t *testing.T) {
 	}
 
 	kubetest.Must(t, os.Remove(ballast))
-	poll.Eventually(h.t, soon, "the address to be free once there is room", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "the address to be released after freeing disk space", func(ctx context.Context) error {
 		if err := h.releasing(ctx, at); !apierrors.IsNotFound(err) {
-			return fmt.Errorf("it is there (%v)", err)
+			return fmt.Errorf("getting the Address: got %v, want NotFound", err)
 		}
 		return nil
 	})
-	if n := count(t, log, "proxy starts"); n != 2 {
-		t.Errorf("%d processes have run, want the one that was killed, and the next", n)
+	if n := count(t, log, "starting proxy"); n != 2 {
+		t.Errorf("the proxy started %d times, want 2", n)
 	}
 }
 
-// startHubWithManager has a tenant called shop.
+// startHubWithManager starts a hub and a manager, and creates the Tenant "shop".
 func startHubWithManager(t *testing.T) *hub {
 	t.Helper()
 	h := startHub(t, testkit.Options{Name: "hub"})
@@ -166,7 +168,7 @@ func (h *hub) programmed(l *clusterv1.LoadBalancer) {
 	})
 }
 
-// releasing is an error unless the ledger has that address, as one that is to be let go of.
+// checkReleasing returns an error unless the Address is in phase Releasing.
 func (h *hub) releasing(ctx context.Context, at netip.AddrPort) error {
 	a := &v1alpha1.Address{}
 	if err := h.API.Get(ctx, client.ObjectKey{Name: at.Addr().String()}, a); err != nil {
@@ -178,10 +180,9 @@ func (h *hub) releasing(ctx context.Context, at netip.AddrPort) error {
 	return nil
 }
 
-// said counts how often a proxy's log has that the file can't be written.
 func said(t *testing.T, log string) int { t.Helper(); return count(t, log, cantFile) }
 
-// count is how often a log has a text.
+// count returns the number of occurrences of text in a log file.
 func count(t *testing.T, log, text string) int {
 	t.Helper()
 	b, err := os.ReadFile(log)
@@ -189,7 +190,7 @@ func count(t *testing.T, log, text string) int {
 	return strings.Count(string(b), text)
 }
 
-// metric reads one without labels.
+// metric scrapes the value of a metric that has no labels.
 func metric(t *testing.T, at netip.AddrPort, name string) float64 {
 	t.Helper()
 	res, err := http.Get("http://" + at.String() + "/metrics")

@@ -1,3 +1,3 @@
-// Package limits holds the tests of what happens at the edges: one tenant that asks for all that it can get, a hub that answers badly, a full disk,
-// a clock that is wrong. They run the real program against a real API server, and watch what others notice.
+// Package limits tests Fairlead with hostile or noisy tenants, an unreliable API server and a full
+// disk. The tests run the fairlead binary against a real API server.
 package limits

@@ -24,26 +24,25 @@ import (
 )
 
 const (
-	// changes are as many as one measure takes.
+	// changes is the number of updates per latency measurement.
 	changes = 7
-	// better is how much faster it must be than in the control.
+	// minSpeedup is the factor by which per-tenant queues must be faster than one shared queue.
 	better = 2
-	// growth is how many MiB more a process may need in a flood.
+	// maxGrowthMiB limits a process's memory growth during a flood of writes.
 	growth = 192
 )
 
-// shop is a hub with a manager, a proxy, a tenant that asks for all that it can get, and one that wants little.
+// fairnessFixture is a hub with a manager, a proxy, a noisy tenant and a quiet tenant.
 type shop struct {
 	*hub
 	manager, proxy *testkit.Process
-	loud           string // kubeconfig of the loud tenant's agent
+	loud           string // Kubeconfig of the noisy tenant's agent.
 	quiet          client.Client
-	web            *clusterv1.LoadBalancer // the quiet tenant's
+	web            *clusterv1.LoadBalancer // Belongs to the quiet tenant.
 }
 
-// What one tenant does costs others little.
 func TestTenants(t *testing.T) {
-	// As many seats as two processors can do something with.
+	// These concurrency limits suit a machine with two CPUs.
 	h := startHub(t, testkit.Options{Name: "hub", PriorityAndFairness: true, Quota: true,
 		APIServerFlags:  []string{"--max-requests-inflight=60", "--max-mutating-requests-inflight=30"},
 		ControllerFlags: []string{"--gc-discovery-period=1s"}})
@@ -59,15 +58,16 @@ func TestTenants(t *testing.T) {
 
 	s.tooMany()
 	s.tooLarge()
-	s.measure() // warm
+	s.measure() // Warm up.
 	_, alone := s.measure()
 	s.beside("many writes", alone, 200, 150, s.smallWrite)
 	s.control()
 	h.Install(t, rbac.InstallHub)
-	s.beside("huge objects", alone, 500, 30, s.hugeWrite) // each costs the API server much of a second
+	s.beside("huge objects", alone, 500, 30, s.hugeWrite) // Each write takes the API server almost a second.
 }
 
-// beside measures beside a flood: a change of another tenant takes at most so many times what it takes alone.
+// checkDuringFlood checks that a flood of writes slows the quiet tenant's updates by at most the
+// factor maxSlowdown, and that memory use stays bounded.
 func (s *shop) beside(name string, alone time.Duration, worse time.Duration, clients int, patch func(n int) (client.Object, string)) {
 	s.t.Helper()
 	before := [2]int64{memory(s.t, s.manager), memory(s.t, s.proxy)}
@@ -75,9 +75,9 @@ func (s *shop) beside(name string, alone time.Duration, worse time.Duration, cli
 	write, effect := s.measure()
 	n := stop()
 	after := [2]int64{memory(s.t, s.manager), memory(s.t, s.proxy)}
-	s.t.Logf("%s, %d of them: a change of another is answered after %s, in effect after %s (alone %s); manager and proxy have %v MiB, before %v", name, n, write, effect, alone, after, before)
+	s.t.Logf("%s (%d writes): quiet tenant's write took %s, applied after %s (baseline %s); manager and proxy use %v MiB (baseline %v)", name, n, write, effect, alone, after, before)
 	if effect > worse*alone {
-		s.t.Errorf("%s: a change of another tenant takes %s, alone it takes %s", name, effect, alone)
+		s.t.Errorf("%s: the quiet tenant's update took %s; the baseline is %s", name, effect, alone)
 	}
 	for i, who := range []string{"manager", "proxy"} {
 		if after[i]-before[i] > growth {
@@ -86,8 +86,9 @@ func (s *shop) beside(name string, alone time.Duration, worse time.Duration, cli
 	}
 }
 
-// control: where tenants share one queue, one that writes as fast as it can costs others a lot. Without any flows of ours
-// it doesn't: by default ServiceAccounts have queues of their own as well, but manager and proxies wait among them.
+// checkSharedQueueIsSlower is the control experiment: a flood must delay other tenants if they
+// share one queue. Deleting Fairlead's FlowSchemas would not show this, because the default
+// FlowSchema also queues each ServiceAccount separately.
 func (s *shop) control() {
 	s.t.Helper()
 	stop := s.flood(150, s.smallWrite)
@@ -95,13 +96,14 @@ func (s *shop) control() {
 	s.shareOneQueue()
 	shared, _ := s.measure()
 	n := stop()
-	s.t.Logf("beside %d writes one of another is answered after %s in queues of its own, %s in one queue for all", n, fair, shared)
+	s.t.Logf("during %d writes, the quiet tenant's write took %s with per-tenant queues and %s with a shared queue", n, fair, shared)
 	if shared < better*fair {
-		s.t.Errorf("in one queue for all a write is answered after %s, in queues of its own after %s: what was measured is not the queues' work", shared, fair)
+		s.t.Errorf("a write took %s with a shared queue and %s with per-tenant queues, want a larger difference", shared, fair)
 	}
 }
 
-// measure has the quiet tenant change what it wants, again and again: how long a write takes to be answered, and to be in effect.
+// measure updates the quiet tenant's LoadBalancer repeatedly. It returns the median times until the
+// write returns and until the proxy serves the change.
 func (s *shop) measure() (write, effect time.Duration) {
 	s.t.Helper()
 	var writes, effects []time.Duration
@@ -118,15 +120,15 @@ func (s *shop) measure() (write, effect time.Duration) {
 	return writes[changes/2], effects[changes/2]
 }
 
-// flood has clients of the loud tenant write as fast as they are answered, until the function that it returns is called. That
-// returns how many writes were taken.
+// flood makes the noisy tenant write as fast as possible until stop is called. stop returns the
+// number of successful writes.
 func (s *shop) flood(clients int, patch func(n int) (client.Object, string)) (stop func() int64) {
 	s.t.Helper()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var all sync.WaitGroup
 	var taken atomic.Int64
 	for i := range clients {
-		c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud)) // with a connection of its own
+		c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud)) // Each client has its own connection.
 		all.Go(func() {
 			for n := i; ctx.Err() == nil; n += clients {
 				o, text := patch(n)
@@ -140,20 +142,20 @@ func (s *shop) flood(clients int, patch func(n int) (client.Object, string)) (st
 		cancel()
 		all.Wait()
 		if taken.Load() == 0 {
-			s.t.Error("nothing of the flood was taken")
+			s.t.Error("no write of the noisy tenant succeeded")
 		}
 		return taken.Load()
 	}
 }
 
-// smallWrite changes what is wanted: another port.
+// smallWrite returns a patch that changes a LoadBalancer's port.
 func (s *shop) smallWrite(n int) (client.Object, string) {
 	l := &clusterv1.LoadBalancer{}
 	l.Namespace, l.Name = "loud", "noise-"+strconv.Itoa(n%20)
 	return l, fmt.Sprintf(`{"spec":{"ports":[{"port":%d,"protocol":"TCP","targetPort":80}]}}`, 10000+n%1000)
 }
 
-// shareOneQueue takes away what tells tenants apart.
+// shareOneQueue configures API Priority and Fairness to put all tenants in one queue.
 func (s *shop) shareOneQueue() {
 	s.t.Helper()
 	level, schema := &flowcontrolv1.PriorityLevelConfiguration{}, &flowcontrolv1.FlowSchema{}

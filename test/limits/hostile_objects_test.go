@@ -25,7 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// A wish for what is somebody else's, or nobody's to grant, gets nothing; nor does it tell whose that is.
+// testHostileAddressRequests checks that requests for unavailable addresses are rejected without
+// revealing which tenant holds them.
 func testHostileWishes(t *testing.T, s *siege) {
 	theirs := loadBalancer("quiet", "wished", s.alpha)
 	theirs.Spec.ClassName, theirs.Spec.Addresses = "wishes", []string{s.Address(200).String()}
@@ -54,7 +55,7 @@ func testHostileWishes(t *testing.T, s *siege) {
 		{name: "no-pool", class: "wishes", pools: []string{"nowhere"}, condition: granted, reason: clusterv1.ReasonPoolNotFound, says: []string{"nowhere"}},
 		{name: "no-ipv6", class: "wishes", families: []clusterv1.IPFamily{clusterv1.IPv6}, condition: granted, reason: clusterv1.ReasonFamilyNotInPool},
 		{name: "closed-class", class: "closed", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"closed"`, "ask the hub's operator"}},
-		{name: "unknown-class", class: "unknown", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"unknown"`}}, // as if it were there
+		{name: "unknown-class", class: "unknown", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"unknown"`}}, // Must not reveal whether the class exists.
 	}
 	var made []*clusterv1.LoadBalancer
 	for _, c := range cases {
@@ -66,15 +67,15 @@ func testHostileWishes(t *testing.T, s *siege) {
 	for i, c := range cases {
 		s.refused(made[i], c.condition, c.reason, c.says...)
 		if held, err := s.holds(t.Context(), "mallory", c.name); err != nil || len(held) > 0 {
-			t.Errorf("%s: it holds %q, %v", c.name, held, err)
+			t.Errorf("%s: got addresses %q (error: %v), want none", c.name, held, err)
 		}
 	}
-	// Written as no address of a pool ever is: not even stored.
+	// The API server rejects malformed and non-canonical addresses.
 	for _, a := range []string{"::ffff:" + s.Address(201).String(), s.Address(201).String() + "/32", "fe80::1%lo", "localhost", " " + s.Address(201).String(), "127.1"} {
 		l := loadBalancer("mallory", "odd", s.alpha)
 		l.Spec.ClassName, l.Spec.Addresses = "wishes", []string{a}
 		if err := s.mallory.Create(t.Context(), l); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "spec.addresses") || !strings.Contains(err.Error(), "such as 192.0.2.7") {
-			t.Errorf("wish for %q: %v", a, err)
+			t.Errorf("requesting %q: got %v, want a validation error", a, err)
 		}
 	}
 	for _, l := range append(made, theirs) {
@@ -82,7 +83,7 @@ func testHostileWishes(t *testing.T, s *siege) {
 	}
 }
 
-// An agent's identity may write what its Tenant has, and nothing else of the hub.
+// testHostileRBAC checks that an agent can access only its own tenant's objects in the hub.
 func testHostileRights(t *testing.T, s *siege) {
 	ctx, in := t.Context(), func(namespace, name string) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Namespace: namespace, Name: name}
@@ -117,19 +118,19 @@ func testHostileRights(t *testing.T, s *siege) {
 	}
 	for _, o := range []client.Object{s.own, &v1alpha1.TargetGroup{ObjectMeta: in("mallory", "nodes-0")}, &v1alpha1.Tenant{ObjectMeta: in("", "mallory")}} {
 		body := client.RawPatch(types.MergePatchType, []byte(`{"status":{"conditions":[],"addresses":[{"type":"IP","value":"192.0.2.1"}],"members":"1/1"}}`))
-		tries[fmt.Sprintf("status of its own %T", o)] = s.mallory.Status().Patch(ctx, o.DeepCopyObject().(client.Object), body)
+		tries[fmt.Sprintf("patching the status of the tenant's %T", o)] = s.mallory.Status().Patch(ctx, o.DeepCopyObject().(client.Object), body)
 	}
 	for _, list := range []client.ObjectList{&clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}, &v1alpha1.AddressList{}, &v1alpha1.AddressPoolList{}, &v1alpha1.TenantList{}, &v1alpha1.ProxyList{}, &v1alpha1.ProxyReportList{}, &corev1.SecretList{}, &coordinationv1.LeaseList{}} {
-		tries[fmt.Sprintf("listing %T of everybody", list)] = s.mallory.List(ctx, list)
-		tries[fmt.Sprintf("listing %T of quiet", list)] = s.mallory.List(ctx, list, client.InNamespace("quiet"))
+		tries[fmt.Sprintf("listing %T in all namespaces", list)] = s.mallory.List(ctx, list)
+		tries[fmt.Sprintf("listing %T in another tenant's namespace", list)] = s.mallory.List(ctx, list, client.InNamespace("quiet"))
 	}
 	for what, err := range tries {
 		if !apierrors.IsForbidden(err) {
-			t.Errorf("%s: %v, want it to be forbidden", what, err)
+			t.Errorf("%s: got %v, want Forbidden", what, err)
 		}
 	}
-	t.Logf("%d things are forbidden", len(tries))
-	// A status that comes with a new object is not taken, and one in an update changes nothing.
+	t.Logf("checked %d forbidden operations", len(tries))
+	// The API server must ignore the status in create and update requests.
 	l := loadBalancer("mallory", "boaster", s.alpha)
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.1"}}
 	kubetest.Must(t, s.mallory.Create(ctx, l))
@@ -139,12 +140,13 @@ func testHostileRights(t *testing.T, s *siege) {
 		t.Fatal(err)
 	}
 	if s.served(l); l.Status.Addresses[0].Value == "192.0.2.1" {
-		t.Error("its status is what the tenant wrote")
+		t.Error("the tenant was able to set status.addresses")
 	}
 	s.drop(l)
 }
 
-// Owners, finalizers and labels on a tenant's objects reach nobody else's, and hold no address.
+// testHostileMetadata checks that a tenant cannot use owner references, finalizers or labels to
+// affect other tenants' objects or block an address release.
 func testHostileMetadata(t *testing.T, s *siege) {
 	ctx := t.Context()
 	yes := true
@@ -167,8 +169,8 @@ func testHostileMetadata(t *testing.T, s *siege) {
 	at := map[string]netip.Addr{}
 	for _, l := range []*clusterv1.LoadBalancer{owned, stuck, bare, marked} {
 		at[l.Name] = netip.MustParseAddr(l.Status.Addresses[0].Value)
-		if l == bare { // not even our finalizer is there: it goes at once, and what it held is kept for it
-			poll.Eventually(s.t, soon, "it to go before the manager has put its finalizer back", func(ctx context.Context) error {
+		if l == bare { // Without Fairlead's finalizer, the object disappears at once and its address is retained.
+			poll.Eventually(s.t, soon, "the deletion to succeed before the manager restores the finalizer", func(ctx context.Context) error {
 				if err := s.mallory.Patch(ctx, l, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))); err != nil {
 					return err
 				}
@@ -177,19 +179,19 @@ func testHostileMetadata(t *testing.T, s *siege) {
 		} else if err := s.mallory.Delete(ctx, l); err != nil {
 			t.Fatal(err)
 		}
-		poll.Eventually(s.t, soon, "the address of "+l.Name+" to be free, or kept", func(ctx context.Context) error {
+		poll.Eventually(s.t, soon, "the address of "+l.Name+" to be released or retained", func(ctx context.Context) error {
 			a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: at[l.Name].String()}}
 			err := s.API.Get(ctx, client.ObjectKeyFromObject(a), a)
 			if err == nil && (l != bare || a.Annotations[v1alpha1.AnnotationHeldUntil] == "") {
-				return fmt.Errorf("it is %s, of %v", a.Spec.Phase, a.Spec.Holders)
+				return fmt.Errorf("the Address has phase %s and holders %v", a.Spec.Phase, a.Spec.Holders)
 			}
 			return client.IgnoreNotFound(err)
 		})
-		if l == bare { // and is served on, as long as it is granted: a list that lacks it may be incomplete
-			poll.Eventually(s.t, soon, "a client of what is kept to be answered", func(ctx context.Context) error {
+		if l == bare { // Proxies keep serving a retained address, because the LoadBalancer may be missing by accident.
+			poll.Eventually(s.t, soon, "the retained address to respond", func(ctx context.Context) error {
 				heard, err := word(ctx, netip.AddrPortFrom(at[l.Name], 8080))
 				if err == nil && heard != "alpha" {
-					err = fmt.Errorf("it hears %q", heard)
+					err = fmt.Errorf("got response %q, want alpha", heard)
 				}
 				return err
 			})
@@ -200,26 +202,26 @@ func testHostileMetadata(t *testing.T, s *siege) {
 	again := loadBalancer("mallory", "bare", s.alpha)
 	s.Create(s.t, again)
 	if is := s.served(again); is.Addr() != at["bare"] {
-		t.Errorf("it comes back at %s, and had %s", is, at["bare"])
+		t.Errorf("the recreated LoadBalancer has address %s, want %s", is, at["bare"])
 	}
 	s.drop(again)
 	s.unserved(netip.AddrPortFrom(at["bare"], 8080))
-	poll.Eventually(s.t, soon, "what a finalizer of its tenant's keeps to say that it is served no more", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "the LoadBalancer with a tenant finalizer to report Deleting", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil {
 			return err
 		}
 		c := meta.FindStatusCondition(stuck.Status.Conditions, clusterv1.ConditionReady)
 		if c == nil || c.Status != metav1.ConditionFalse || c.Reason != clusterv1.ReasonDeleting || len(stuck.Status.Addresses) > 0 {
-			return fmt.Errorf("it says %+v", stuck.Status)
+			return fmt.Errorf("unexpected status %+v", stuck.Status)
 		}
 		return nil
 	})
 	if err := s.API.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil || !slices.Equal(stuck.Finalizers, []string{"example.com/never"}) {
-		t.Errorf("of its finalizers %q are left, %v", stuck.Finalizers, err)
+		t.Errorf("got finalizers %q (error: %v), want only the tenant's", stuck.Finalizers, err)
 	}
 	kubetest.Must(t, s.mallory.Patch(ctx, stuck, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))))
 	if err := s.API.Get(ctx, client.ObjectKeyFromObject(s.web), s.web); err != nil || s.web.UID != before.UID || s.web.DeletionTimestamp != nil || s.web.Generation != before.Generation {
-		t.Errorf("another tenant's LoadBalancer was touched: %+v, %v", s.web.ObjectMeta, err)
+		t.Errorf("another tenant's LoadBalancer was modified: %+v, %v", s.web.ObjectMeta, err)
 	}
 	for _, o := range []client.Object{s.wished, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: class}}} {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil || o.GetDeletionTimestamp() != nil {
@@ -228,7 +230,8 @@ func testHostileMetadata(t *testing.T, s *siege) {
 	}
 }
 
-// Whatever words a tenant writes, Unicode and as long as they may be, what is well is served, and its status can be written.
+// testHostileStrings checks that long strings with Unicode and control characters break neither
+// valid targets nor status updates.
 func testHostileWords(t *testing.T, s *siege) {
 	ctx := t.Context()
 	const odd = "\u202e\x1b[31mузел\n☃\u0000\u200b"
@@ -249,7 +252,7 @@ func testHostileWords(t *testing.T, s *siege) {
 				return fmt.Errorf("%+v", c)
 			}
 			if strings.ContainsAny(c.Message, "\x1b\n\u202e") {
-				t.Errorf("what the agent says reaches people as it is: %q", c.Message)
+				t.Errorf("the condition contains control characters from the agent: %q", c.Message)
 			}
 			return nil
 		})
@@ -266,12 +269,12 @@ func testHostileWords(t *testing.T, s *siege) {
 	say(v1alpha1.AnnotationEpoch, "9223372036854775807")
 	connected(v1alpha1.ReasonAgentConnected)
 	if mine.Status.AgentVersion != "" || mine.Status.AgentEpoch > mine.Status.HubEpoch {
-		t.Errorf("it is believed that its version is %q, its epoch %d", mine.Status.AgentVersion, mine.Status.AgentEpoch)
+		t.Errorf("the manager accepted the invalid agent version %q or epoch %d", mine.Status.AgentVersion, mine.Status.AgentEpoch)
 	}
 
-	l := loadBalancer("mallory", strings.Repeat("a.b-", 15)+"abc", s.alpha) // 63
+	l := loadBalancer("mallory", strings.Repeat("a.b-", 15)+"abc", s.alpha) // 63 characters.
 	g := kubetest.NodeTargets("mallory", s.alpha.Addr())
-	g.Name = strings.Repeat("long-name.", 25) + "abc" // 253
+	g.Name = strings.Repeat("long-name.", 25) + "abc" // 253 characters.
 	g.Labels = map[string]string{v1alpha1.LabelTargets: "odd"}
 	l.Spec.Selector = &metav1.LabelSelector{MatchLabels: g.Labels}
 	l.Spec.Ports[0].Name = words(63)
@@ -294,7 +297,7 @@ func testHostileWords(t *testing.T, s *siege) {
 	s.drop(l)
 }
 
-// As large as the schema lets it be, and it is judged as any other.
+// testHostileSizes checks that objects at the schema's size limits are reconciled normally.
 func testHostileSizes(t *testing.T, s *siege) {
 	ctx := t.Context()
 	l := loadBalancer("mallory", "wordy", s.alpha)
@@ -321,18 +324,18 @@ func testHostileSizes(t *testing.T, s *siege) {
 		kubetest.Must(t, s.mallory.Create(ctx, o))
 	}
 	if err := s.mallory.Create(ctx, mixed); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "spec.sourceRanges") {
-		t.Errorf("a range of both families: %v", err)
+		t.Errorf("IPv4-mapped source range: got %v, want a validation error", err)
 	}
 	s.refused(l, clusterv1.ConditionDegraded, clusterv1.ReasonNoTargets)
 	s.served(many)
-	poll.Eventually(s.t, soon, "all its ports to be served", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "all ports to respond", func(ctx context.Context) error {
 		at, err := netip.ParseAddr(many.Status.Addresses[0].Value)
 		if err != nil {
 			return err
 		}
 		for _, p := range many.Spec.Ports {
 			if heard, err := word(ctx, netip.AddrPortFrom(at, uint16(p.Port))); heard != "alpha" {
-				return errors.Join(fmt.Errorf("port %d says %q", p.Port, heard), err)
+				return errors.Join(fmt.Errorf("port %d: got response %q, want alpha", p.Port, heard), err)
 			}
 		}
 		return nil

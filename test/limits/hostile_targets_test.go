@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// to is a LoadBalancer with a TargetGroup of its own, whose one target has those addresses.
+// withTarget returns a LoadBalancer and a TargetGroup whose only target has the given addresses.
 func (s *siege) to(namespace, name string, addresses ...string) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
 	l, g := loadBalancer(namespace, name, s.beta), kubetest.NodeTargets(namespace, s.beta.Addr())
 	label := map[string]string{v1alpha1.LabelTargets: name}
@@ -28,13 +28,15 @@ func (s *siege) to(namespace, name string, addresses ...string) (*clusterv1.Load
 	return l, g
 }
 
-// No connection goes where a Tenant's targets may not lie, however the address is written, and the refusal says which target it is.
+// testHostileTargets checks that proxies never connect to a disallowed target address in any
+// notation, and that the condition identifies the target.
 func testHostileTargets(t *testing.T, s *siege) {
 	const notAllowed, invalid = clusterv1.ReasonTargetNotAllowed, clusterv1.ReasonInvalid
-	own, special, noHost, neither := "the hub's operator adds its range to spec.targetCIDRs", "adds it to spec.targetCIDRs by itself", "is no host's address: write the host's", "is neither an IP address nor a DNS name"
+	own, special := "add its range to the Tenant's spec.targetCIDRs", "add it to the Tenant's spec.targetCIDRs"
+	noHost, neither := "is not a routable unicast address; use the target's", "is not an IP address or a DNS name"
 	type refusal struct{ namespace, address, reason, says string }
 	cases := []refusal{
-		{"mallory", s.Address(1).String(), notAllowed, own}, // the hub's
+		{"mallory", s.Address(1).String(), notAllowed, own}, // The hub's address.
 		{"mallory", s.webAt.Addr().String(), notAllowed, own},
 		{"mallory", "10.0.0.1", notAllowed, own},
 		{"mallory", "::ffff:10.0.0.1", notAllowed, own},
@@ -50,7 +52,7 @@ func testHostileTargets(t *testing.T, s *siege) {
 		{"mallory", "ff02::1", invalid, noHost},
 		{"mallory", "255.255.255.255", invalid, noHost},
 		{"mallory", "fe80::1", invalid, noHost},
-		{"mallory", "fe80::1%lo", invalid, "has a zone identifier"},
+		{"mallory", "fe80::1%lo", invalid, "has an IPv6 zone"},
 		{"mallory", "127.0.0.1%lo", invalid, neither},
 		{"mallory", "127.1", invalid, neither},
 		{"mallory", "0x7f000001", notResolved, ""},
@@ -59,7 +61,7 @@ func testHostileTargets(t *testing.T, s *siege) {
 		{"mallory", "127.0.0.1:80", invalid, neither},
 		{"mallory", "[::1]", invalid, neither},
 		{"mallory", "127.0.0.1/32", invalid, neither},
-		{"mallory", "127.0.0.１", invalid, neither}, // a digit that is none of ASCII's
+		{"mallory", "127.0.0.１", invalid, neither}, // Non-ASCII digit.
 		{"mallory", "http://metadata.internal/", invalid, neither},
 		{"mallory", "-option", invalid, neither},
 		{"mallory", "\u202e1.0.0.721", invalid, neither},
@@ -85,11 +87,11 @@ func testHostileTargets(t *testing.T, s *siege) {
 			s.silent(made[i])
 			continue
 		}
-		// The LoadBalancer says what its group says, and names group, field and fix.
+		// The LoadBalancer's condition must name the TargetGroup, the field and the fix.
 		s.refused(made[i], clusterv1.ConditionDegraded, c.reason, "TargetGroup target-"+fmt.Sprint(i), "spec.targets[0].addresses", c.says)
 		s.silent(made[i])
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: made[i].Name}}
-		poll.Eventually(s.t, soon, "the TargetGroup to say so", func(ctx context.Context) error {
+		poll.Eventually(s.t, soon, "the TargetGroup to report the rejected target", func(ctx context.Context) error {
 			if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 				return err
 			}
@@ -101,10 +103,10 @@ func testHostileTargets(t *testing.T, s *siege) {
 			return fmt.Errorf("%s: %+v", c.address, g.Status.Conditions)
 		})
 	}
-	// What is allowed is served, however it is written, beside what is not.
+	// An allowed target works in IPv4-mapped notation, even next to a rejected target.
 	mapped, g := s.to("mallory", "mapped", "10.0.0.1", "::FFFF:127.0.0.1")
 	s.Create(s.t, g, mapped)
-	s.refused(mapped, clusterv1.ConditionDegraded, notAllowed, own) // the first of each family counts
+	s.refused(mapped, clusterv1.ConditionDegraded, notAllowed, own) // Only the first address of each IP family is used.
 	kubetest.Must(t, s.mallory.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"targets":[{"name":"node-1","uid":"uid-1","addresses":["::FFFF:127.0.0.1"]},{"name":"node-2","uid":"uid-2","addresses":["10.0.0.1"]}]}}`))))
 	s.served(mapped)
 	for _, l := range append(made, mapped) {
@@ -112,25 +114,26 @@ func testHostileTargets(t *testing.T, s *siege) {
 	}
 }
 
-// notResolved stands for names: no condition may tell what a name stands for.
+// notResolved marks DNS names. No condition is expected, because it could reveal what the name
+// resolves to.
 const notResolved = ""
 
-// drop deletes a LoadBalancer and waits until it is gone.
 func (s *siege) drop(l *clusterv1.LoadBalancer) {
 	s.t.Helper()
 	if err := s.API.Delete(s.t.Context(), l); client.IgnoreNotFound(err) != nil {
 		s.t.Fatal(err)
 	}
-	poll.Eventually(s.t, soon, l.Name+" to go", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, l.Name+" to be deleted", func(ctx context.Context) error {
 		err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l)
 		if err == nil {
-			return fmt.Errorf("it is there, with finalizers %q", l.Finalizers)
+			return fmt.Errorf("the LoadBalancer still exists with finalizers %q", l.Finalizers)
 		}
 		return client.IgnoreNotFound(err)
 	})
 }
 
-// A TargetGroup that changes all the time costs a few writes a change; what it said last is served.
+// testTargetChurn checks that rapid TargetGroup updates cause few API writes and that the last
+// update takes effect.
 func testRestlessTargets(t *testing.T, s *siege) {
 	const changes, interval = 60, 100 * time.Millisecond
 	l := loadBalancer("mallory", "restless", s.alpha)
@@ -159,7 +162,7 @@ func testRestlessTargets(t *testing.T, s *siege) {
 	}
 	poll.Eventually(s.t, soon, "the last change to be served", func(ctx context.Context) error {
 		if heard, err := word(ctx, served); err != nil || heard != "beta." {
-			return fmt.Errorf("it is answered %q, %w", heard, err)
+			return fmt.Errorf("unexpected response %q (error: %w)", heard, err)
 		}
 		if c, err := s.conditionOf(ctx, l, clusterv1.ConditionReady); err != nil || c.Status != metav1.ConditionTrue {
 			return fmt.Errorf("%+v %w", c, err)
@@ -168,13 +171,13 @@ func testRestlessTargets(t *testing.T, s *siege) {
 			return err
 		}
 		if n := len(g.Spec.Targets); g.Status.Members != fmt.Sprintf("%d/%d", n, n) {
-			return fmt.Errorf("members are %s of %d: %+v", g.Status.Members, n, g.Status)
+			return fmt.Errorf("got target summary %s, want all %d healthy: %+v", g.Status.Members, n, g.Status)
 		}
 		return nil
 	})
 	for range 100 {
 		if heard, err := word(t.Context(), served); err != nil || heard != "beta." {
-			t.Fatalf("once the last change is in effect a client hears %q, %v", heard, err)
+			t.Fatalf("unexpected response %q after the last update was applied (error: %v)", heard, err)
 		}
 	}
 	writes, _, err := s.Writes(offset)
@@ -189,9 +192,9 @@ func testRestlessTargets(t *testing.T, s *siege) {
 	for _, n := range by {
 		all += n
 	}
-	t.Logf("%d changes, and %d writes for them: %v", changes, all, by)
+	t.Logf("%d updates caused %d writes: %v", changes, all, by)
 	if all > 2*changes {
-		t.Errorf("%d changes cost %d writes: %v", changes, all, by)
+		t.Errorf("%d updates caused %d writes, want at most two each: %v", changes, all, by)
 	}
 	s.drop(l)
 }

@@ -25,20 +25,20 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// siege is a hub with a manager, a proxy, a tenant that asks for what it may not have, and one that wants little.
+// hostileFixture is a hub with a manager, a proxy, a hostile tenant and a well-behaved tenant.
 type siege struct {
 	*hub
-	// mallory is the hostile tenant's client, with its agent's identity; managerLog is what the manager says.
+	// mallory authenticates as the hostile tenant's agent.
 	mallory         client.Client
 	managerLog      string
-	alpha, beta     netip.AddrPort // targets, which say so
+	alpha, beta     netip.AddrPort // Targets that respond with their names.
 	web, own        *clusterv1.LoadBalancer
 	webAt, ownAt    netip.AddrPort
 	private, wished *v1alpha1.AddressPool
 }
 
-// What a tenant asks for that it may not have is refused, in words that name object, field and fix; it costs nobody else anything, nor
-// what else the tenant has.
+// TestHostileTenant checks that disallowed requests are rejected with a useful message and do not
+// affect any other load balancer.
 func TestHostileTenant(t *testing.T) {
 	h := startHub(t, testkit.Options{Name: "hub", Audit: true})
 	mallory, quiet, wide := tenant("mallory", nil), tenant("quiet", nil), tenant("wide", nil)
@@ -64,12 +64,12 @@ func TestHostileTenant(t *testing.T) {
 		run  func(*testing.T, *siege)
 	}{
 		{"targets", testHostileTargets},
-		{"wishes", testHostileWishes},
-		{"rights", testHostileRights},
+		{"address requests", testHostileWishes},
+		{"RBAC", testHostileRights},
 		{"metadata", testHostileMetadata},
-		{"words", testHostileWords},
+		{"strings", testHostileWords},
 		{"sizes", testHostileSizes},
-		{"a TargetGroup that changes ten times a second", testRestlessTargets},
+		{"target churn", testRestlessTargets},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			on := *s.hub
@@ -78,12 +78,12 @@ func TestHostileTenant(t *testing.T) {
 		})
 	}
 	unharmed()
-	// The manager never wrote what the API server refuses.
+	// None of the manager's writes may have failed API validation.
 	said, err := os.ReadFile(s.managerLog)
 	kubetest.Must(t, err)
 	for line := range strings.Lines(string(said)) {
 		if strings.Contains(line, "is invalid") || strings.Contains(line, "panic") {
-			t.Errorf("the manager says %s", line)
+			t.Errorf("unexpected line in the manager's log: %s", line)
 		}
 	}
 }
@@ -92,7 +92,8 @@ func proxyClass(name string, pools ...string) *v1alpha1.LoadBalancerClass {
 	return &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}, AddressPools: pools}}
 }
 
-// watched connects to what is served, of both tenants, until the function that it returns is called: no connection may fail.
+// monitorTraffic keeps connecting to both tenants' load balancers until stop is called. Any
+// connection error fails the test.
 func (s *siege) watched() (unharmed func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var all sync.WaitGroup
@@ -115,7 +116,7 @@ func (s *siege) watched() (unharmed func()) {
 	}
 }
 
-// startTwins are targets of one port at two addresses.
+// startTargetPair starts two targets with the same port on different addresses.
 func startTwins(t *testing.T) (alpha, beta netip.AddrPort) {
 	t.Helper()
 	for range 100 {
@@ -131,11 +132,11 @@ func startTwins(t *testing.T) (alpha, beta netip.AddrPort) {
 		say(t, b, "beta.")
 		return at, netip.MustParseAddrPort(b.Addr().String())
 	}
-	t.Fatal("no port is free at two addresses")
+	t.Fatal("found no port that is free on both addresses")
 	return alpha, beta
 }
 
-// say has a server say five letters to whatever connects, and close.
+// serveGreeting writes a five-byte greeting to each connection and closes it.
 func say(t *testing.T, l net.Listener, word string) {
 	t.Cleanup(func() { l.Close() })
 	go func() {
@@ -150,22 +151,23 @@ func say(t *testing.T, l net.Listener, word string) {
 	}()
 }
 
-// conditionOf is one of a LoadBalancer, for its present generation.
+// conditionOf returns a LoadBalancer's condition, or an error if it is missing or stale.
 func (s *siege) conditionOf(ctx context.Context, l *clusterv1.LoadBalancer, kind string) (*metav1.Condition, error) {
 	if err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 		return nil, err
 	}
 	c := meta.FindStatusCondition(l.Status.Conditions, kind)
 	if c == nil || c.ObservedGeneration != l.Generation {
-		return nil, fmt.Errorf("nothing is said of its %s yet: %+v", kind, l.Status.Conditions)
+		return nil, fmt.Errorf("condition %s is missing or stale: %+v", kind, l.Status.Conditions)
 	}
 	return c, nil
 }
 
-// refused waits until a LoadBalancer's condition says no, with a reason, and holds its message to some words.
+// waitForRejection waits until a condition reports a problem with the given reason and message
+// substrings. The message must not name another tenant's objects.
 func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...string) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, l.Namespace+"/"+l.Name+" to be refused", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, l.Namespace+"/"+l.Name+" to be rejected", func(ctx context.Context) error {
 		c, err := s.conditionOf(ctx, l, kind)
 		if err != nil {
 			return err
@@ -175,19 +177,19 @@ func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...
 		}
 		for _, x := range says {
 			if !strings.Contains(c.Message, x) {
-				return fmt.Errorf("%s doesn't say %q: %s", kind, x, c.Message)
+				return fmt.Errorf("condition %s does not contain %q: %s", kind, x, c.Message)
 			}
 		}
 		for _, name := range []string{"quiet", "web"} {
 			if strings.Contains(c.Message, name) {
-				return fmt.Errorf("it names another tenant's object: %s", c.Message)
+				return fmt.Errorf("the message names another tenant's object: %s", c.Message)
 			}
 		}
 		return nil
 	})
 }
 
-// holds says which addresses a LoadBalancer has in the ledger.
+// allocatedAddresses returns the addresses that are allocated to a LoadBalancer.
 func (s *siege) holds(ctx context.Context, namespace, name string) ([]string, error) {
 	all := &v1alpha1.AddressList{}
 	if err := s.API.List(ctx, all); err != nil {
@@ -204,7 +206,7 @@ func (s *siege) holds(ctx context.Context, namespace, name string) ([]string, er
 	return out, nil
 }
 
-// word is what a client hears there.
+// readGreeting connects to an address and returns the target's greeting.
 func word(ctx context.Context, at netip.AddrPort) (string, error) {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	c, err := d.DialContext(ctx, "tcp", at.String())
@@ -220,36 +222,36 @@ func word(ctx context.Context, at netip.AddrPort) (string, error) {
 	return string(b[:n]), err
 }
 
-// unserved waits until nothing is heard at an address.
 func (s *siege) unserved(at netip.AddrPort) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, at.String()+" to be served no more", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, at.String()+" to stop responding", func(ctx context.Context) error {
 		if heard, err := word(ctx, at); err == nil {
-			return fmt.Errorf("a client hears %q", heard)
+			return fmt.Errorf("got response %q, want a connection error", heard)
 		}
 		return nil
 	})
 }
 
-// silent waits until clients of a LoadBalancer that has an address are turned away there.
+// checkNotForwarded waits until the proxies have applied a LoadBalancer. The test fails if a
+// connection reaches a target.
 func (s *siege) silent(l *clusterv1.LoadBalancer) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, l.Name+" to turn clients away", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, l.Name+" to reject connections", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
 		if len(l.Status.Addresses) == 0 {
-			return errors.New("it has no address yet")
+			return errors.New("the LoadBalancer has no address yet")
 		}
 		at, err := netip.ParseAddr(l.Status.Addresses[0].Value)
 		if err != nil {
 			return err
 		}
 		if heard, err := word(ctx, netip.AddrPortFrom(at, uint16(l.Spec.Ports[0].Port))); err == nil {
-			s.t.Fatalf("%s: a client was connected to a target that is not allowed, and heard %q", l.Name, heard)
+			s.t.Fatalf("%s: a client reached a disallowed target and received %q", l.Name, heard)
 		}
 		if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed); c == nil || c.Reason == clusterv1.ReasonWaitingForProxies || c.Reason == clusterv1.ReasonPending {
-			return fmt.Errorf("proxies have not applied it: %+v", c)
+			return fmt.Errorf("the proxies have not applied the LoadBalancer: %+v", c)
 		}
 		return nil
 	})

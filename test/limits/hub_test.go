@@ -22,10 +22,10 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-// soon is how long anything may take on a machine that is busy.
+// waitTimeout is long enough for a heavily loaded machine.
 const soon = 2 * time.Minute
 
-// program is the path of the fairlead binary that is tested.
+// fairleadBinary is the path of the binary under test.
 var program string
 
 func TestMain(m *testing.M) {
@@ -40,11 +40,11 @@ func run(m *testing.M) (code int, err error) {
 	if program, err = testkit.Build(context.Background(), "cmd/fairlead"); err != nil {
 		return 1, err
 	}
-	ctrllog.SetLogger(logr.Discard()) // else controller-runtime complains, with a stack, that nobody did
+	ctrllog.SetLogger(logr.Discard()) // Without a logger, controller-runtime prints a stack trace.
 	return m.Run(), nil
 }
 
-// hub is a control plane with our kinds and roles.
+// hub is a control plane with Fairlead's CRDs and RBAC roles.
 type hub struct {
 	*kubetest.Cluster
 	t *testing.T
@@ -57,7 +57,7 @@ func startHub(t *testing.T, o testkit.Options) *hub {
 
 const pool, class = "public", "edge"
 
-// basics makes a pool of addresses, a class, and Tenants.
+// createDefaults creates an AddressPool, a default class and the given Tenants.
 func (h *hub) basics(tenants ...*v1alpha1.Tenant) {
 	h.t.Helper()
 	h.Create(h.t,
@@ -76,7 +76,7 @@ func tenant(name string, quota *v1alpha1.TenantQuota) *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"127.0.0.0/8"}, Quota: quota}}
 }
 
-// kept starts a command that is started again a second after it ends, as systemd or a Deployment would do.
+// startSupervised starts a command and restarts it one second after each exit.
 func kept(t *testing.T, c testkit.Command) *testkit.Process {
 	t.Helper()
 	p := kubetest.StartProcess(t, c)
@@ -84,25 +84,22 @@ func kept(t *testing.T, c testkit.Command) *testkit.Process {
 	return p
 }
 
-// manager starts the manager, which uses that kubeconfig.
 func (h *hub) manager(kubeconfig string) *testkit.Process {
 	h.t.Helper()
 	return kept(h.t, testkit.Command{Name: "manager", Path: program, Args: []string{"manager", "--kubeconfig=" + kubeconfig, "--metrics-address="}})
 }
 
-// managerAccount is the manager's own kubeconfig.
 func (h *hub) managerAccount() string {
 	return h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager")
 }
 
-// proxyCommand is a proxy's.
 func (h *hub) proxyCommand(name, kubeconfig, state string, flags ...string) testkit.Command {
 	return testkit.Command{Name: name, Path: program, Args: append([]string{
 		"proxy", "--name=" + name, "--pool=edge", "--kubeconfig=" + kubeconfig, "--state-dir=" + state, "--metrics-address=",
 	}, flags...)}
 }
 
-// loadBalancer is one of a tenant, with the targets of its namespace.
+// loadBalancer returns a LoadBalancer that selects the node targets in its namespace.
 func loadBalancer(namespace, name string, target netip.AddrPort) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Finalizers: []string{clusterv1.Finalizer}},
@@ -113,7 +110,7 @@ func loadBalancer(namespace, name string, target netip.AddrPort) *clusterv1.Load
 	}
 }
 
-// startTarget is a server that closes whatever connects, after a word.
+// startTarget starts a server that writes a greeting to each connection and closes it.
 func startTarget(t *testing.T) netip.AddrPort {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -132,7 +129,7 @@ func startTarget(t *testing.T) netip.AddrPort {
 	return netip.MustParseAddrPort(l.Addr().String())
 }
 
-// answers says whether a client is served there.
+// checkResponds returns an error unless a connection to the address receives data.
 func answers(ctx context.Context, at netip.AddrPort) error {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	c, err := d.DialContext(ctx, "tcp", at.String())
@@ -148,7 +145,7 @@ func answers(ctx context.Context, at netip.AddrPort) error {
 	return err
 }
 
-// served is where a LoadBalancer is, once its address answers.
+// waitForServing waits until a LoadBalancer's first port responds, and returns that endpoint.
 func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
 	h.t.Helper()
 	var at netip.AddrPort

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// memory is what a process has in memory that is its own, in MiB.
+// memoryMiB returns the anonymous resident memory of a process.
 func memory(t *testing.T, p *testkit.Process) int64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))

@@ -22,12 +22,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// counts waits until the controller of ResourceQuotas knows our kinds: it looks for new kinds now and then, and at quotas that
-// name one which it didn't know every five minutes only.
+// waitForQuotaController waits until the ResourceQuota controller has discovered Fairlead's CRDs. A
+// quota created before then is not evaluated again for five minutes.
 func (h *hub) counts() {
 	h.t.Helper()
 	tries := 0
-	poll.Eventually(h.t, soon, "a new ResourceQuota to count our kinds", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "a new ResourceQuota to track Fairlead resources", func(ctx context.Context) error {
 		tries++
 		q := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "try-" + strconv.Itoa(tries)}}
 		q.Spec.Hard = corev1.ResourceList{"count/targetgroups.fairlead.dev": resource.MustParse("1"), "count/loadbalancers.cluster.x-k8s.io": resource.MustParse("1")}
@@ -36,28 +36,29 @@ func (h *hub) counts() {
 		}
 		within, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		return poll.Until(within, 20*time.Millisecond, "its counts", func(ctx context.Context) error {
+		return poll.Until(within, 20*time.Millisecond, "quota usage", func(ctx context.Context) error {
 			if err := h.API.Get(ctx, client.ObjectKeyFromObject(q), q); err != nil {
 				return err
 			}
 			if len(q.Status.Used) < 2 {
-				return fmt.Errorf("it counts %v", q.Status.Used)
+				return fmt.Errorf("got usage %v, want two resources", q.Status.Used)
 			}
 			return nil
 		})
 	})
 }
 
-// tooMany: of thousands of objects the API server takes as many as the namespace's ResourceQuota says.
+// checkObjectQuota checks that the namespace's ResourceQuota limits how many objects a tenant
+// creates.
 func (s *shop) tooMany() {
 	s.t.Helper()
 	quota := &corev1.ResourceQuota{}
-	poll.Eventually(s.t, soon, "the ResourceQuota to count", func(ctx context.Context) error {
+	poll.Eventually(s.t, soon, "the ResourceQuota to report usage", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKey{Namespace: "loud", Name: "fairlead"}, quota); err != nil {
 			return err
 		}
 		if n := len(quota.Status.Used); n != 3 {
-			return fmt.Errorf("it counts %d things", n)
+			return fmt.Errorf("got usage for %d resources, want 3", n)
 		}
 		return nil
 	})
@@ -68,7 +69,7 @@ func (s *shop) tooMany() {
 		make        func(i int) client.Object
 	}{
 		{200, 2*20 + 10, func(i int) client.Object { return loadBalancer("loud", "noise-"+strconv.Itoa(i), target) }},
-		{200, 20 + 10 - 1, func(i int) client.Object { // one is there
+		{200, 20 + 10 - 1, func(i int) client.Object { // One TargetGroup already exists.
 			g := kubetest.NodeTargets("loud", target.Addr())
 			g.Name = "noise-" + strconv.Itoa(i)
 			return g
@@ -92,12 +93,12 @@ func (s *shop) tooMany() {
 		}
 		kubetest.Must(s.t, all.Wait())
 		if taken.Load() != what.most || taken.Load()+refused.Load() != what.tried {
-			s.t.Errorf("of %d %T %d were taken and %d refused, want %d taken", what.tried, what.make(0), taken.Load(), refused.Load(), what.most)
+			s.t.Errorf("creating %d %T: got %d accepted and %d rejected, want %d accepted", what.tried, what.make(0), taken.Load(), refused.Load(), what.most)
 		}
 	}
 }
 
-// hugeGroup is a TargetGroup as large as the schema lets it be, but for names that would have to be looked up; with more it is larger.
+// hugeGroup returns the largest valid TargetGroup without DNS names, with more extra targets.
 func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{}
 	g.Namespace, g.Name = "loud", "noise-"+strconv.Itoa(n%20)
@@ -112,28 +113,28 @@ func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 	return g
 }
 
-// tooLarge: what is larger than the schema and the API server admit is refused.
+// checkSizeLimits checks that the API server rejects oversized TargetGroups.
 func (s *shop) tooLarge() {
 	s.t.Helper()
 	c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud))
 	notes, body := hugeGroup(0, 0), hugeGroup(0, 0)
 	notes.Annotations["more"] = strings.Repeat("x", 20<<10)
 	body.Labels = map[string]string{"x": strings.Repeat("x", 4<<20)}
-	for name, g := range map[string]*v1alpha1.TargetGroup{"a target more": hugeGroup(0, 1), "more annotations": notes, "4 MiB": body} {
+	for name, g := range map[string]*v1alpha1.TargetGroup{"too many targets": hugeGroup(0, 1), "more annotations": notes, "4 MiB": body} {
 		g.Name = "large"
 		err := c.Create(s.t.Context(), g)
 		if !apierrors.IsInvalid(err) && !apierrors.IsRequestEntityTooLargeError(err) {
-			s.t.Errorf("%s: got %v, want it to be refused for its size", name, err)
+			s.t.Errorf("%s: got %v, want a size limit error", name, err)
 		}
 	}
 }
 
-// hugeWrite replaces all targets of a TargetGroup that is as large as it may be.
+// hugeWrite returns a patch that replaces all targets of a maximum-size TargetGroup.
 func (s *shop) hugeWrite(n int) (client.Object, string) {
 	g := hugeGroup(n, 0)
 	b, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": g.Annotations}, "spec": g.Spec})
 	if err != nil {
-		panic(err) // plain values
+		panic(err) // Marshaling these types cannot fail.
 	}
 	g.Spec, g.Annotations = v1alpha1.TargetGroupSpec{}, nil
 	return g, string(b)

@@ -14,8 +14,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// hubAway: the hub's API server is away for long. Meanwhile a node dies, and every program of ours is restarted. Traffic goes
-// on from what each proxy last knew; what was asked for meanwhile is done once the hub is back.
+// hubOutage stops the hub's API server, kills a node and restarts every Fairlead component. The
+// proxies must keep serving their last known configuration. Changes made during the outage must
+// take effect when the hub returns.
 func hubAway(t *testing.T, w *world) {
 	away := scaled(40*time.Second, 10*time.Minute)
 	tenant := w.Tenants[0]
@@ -36,7 +37,7 @@ func hubAway(t *testing.T, w *world) {
 
 		for _, p := range w.Proxies {
 			kubetest.Must(t, p.Restart(t.Context()))
-			poll.Eventually(t, soon, p.Name+" to serve from its file", func(ctx context.Context) error { return ready(ctx, p) })
+			poll.Eventually(t, soon, p.Name+" to serve from its checkpoint", func(ctx context.Context) error { return ready(ctx, p) })
 		}
 		kubetest.Must(t, w.Manager.Restart(t.Context()))
 		for _, t2 := range w.Tenants {
@@ -45,17 +46,17 @@ func hubAway(t *testing.T, w *world) {
 		pause(t, time.Until(stopped.Add(away)))
 
 		if a, err := tenant.ServiceAddress(t.Context(), "late"); err == nil {
-			t.Errorf("late got %s while the hub was away: the claim could not fail", a)
+			t.Errorf("a new Service got address %s while the hub should have been down", a)
 		}
 		if err := answers(t.Context(), tenant, early, w.all()...); err != nil {
-			t.Errorf("what no proxy could know to be given up has stopped: %s", err)
+			t.Errorf("an address stopped responding before the proxies could see its release: %s", err)
 		}
 		kubetest.Must(t, w.Hub.StartAPIServer(t.Context()))
 		awaitAnswers(t, tenant, awaitAddress(t, tenant, "late"), w.all()...)
 		awaitRefusal(t, early, w.all()...)
 	})
 	w.onlyBetween(t, &reports[0], died, died.Add(noticed))
-	t.Logf("away for %s; %d of %d requests lost when %s died", away, reports[0].Failed, reports[0].Sent, node)
+	t.Logf("the hub was down for %s; %d of %d requests failed when %s crashed", away, reports[0].Failed, reports[0].Sent, node)
 	if why := reports[0].AllHeld(); w.proves(t, &reports[0]) && why != "" {
 		t.Error(why)
 	}
@@ -68,7 +69,7 @@ func hubAway(t *testing.T, w *world) {
 	deleteService(t, tenant, "early")
 }
 
-// ready asks a proxy whether it has applied something.
+// checkReady returns an error unless the proxy's readiness probe succeeds.
 func ready(ctx context.Context, p *fleet.Proxy) error {
 	h := hostOf(p.Process)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: h.dial}}
@@ -82,7 +83,7 @@ func ready(ctx context.Context, p *fleet.Proxy) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("it says %s", resp.Status)
+		return fmt.Errorf("/readyz returned %s", resp.Status)
 	}
 	return nil
 }

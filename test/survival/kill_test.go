@@ -19,9 +19,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// killedParts: kill -9 of each part again and again, in no order: proxies, manager, agents, and all of the hub. Each comes
-// back after a second, as systemd would have it. The kernels carry the traffic, so nothing may fail. Services come and go
-// meanwhile; in the end those that are there are served, and nothing is left of the others.
+// randomCrashes sends SIGKILL to random Fairlead and hub processes while Services are created and
+// deleted. Each process restarts after a second. No request may fail, because the kernel forwards
+// the traffic, and deleted Services must leave no objects behind.
 func killedParts(t *testing.T, w *world) {
 	long := scaled(45*time.Second, 5*time.Minute)
 	seed := uint64(time.Now().UnixNano())
@@ -47,20 +47,20 @@ func killedParts(t *testing.T, w *world) {
 		awaitAnswers(t, tenant, awaitAddress(t, tenant, churned(last)), w.all()...)
 		w.awaitAddresses(t, tenant, 2)
 	})
-	t.Logf("killed: %v; %d Services came and %d went", kills, last+1, last)
+	t.Logf("killed %v; created %d Services and deleted %d", kills, last+1, last)
 	total, deaths := 0, w.TakeDeaths()
 	for _, n := range kills {
 		total += n
 	}
 	if len(deaths) != total {
-		t.Errorf("%d programs died, %d were killed: %s", len(deaths), total, strings.Join(deaths, "; "))
+		t.Errorf("got %d crashes, want only the %d injected ones: %s", len(deaths), total, strings.Join(deaths, "; "))
 	}
 	deleteService(t, tenant, churned(last))
 }
 
 func churned(i int) string { return fmt.Sprintf("churned-%d", i) }
 
-// awaitAddresses waits until a tenant has so many addresses and LoadBalancers, all Granted.
+// waitForAddressCount waits until a tenant has exactly want LoadBalancers and allocated Addresses.
 func (w *world) awaitAddresses(t *testing.T, tenant *fleet.Tenant, want int) {
 	t.Helper()
 	poll.Eventually(t, 2*soon, fmt.Sprintf("%s to have %d addresses", tenant.Name(), want), func(ctx context.Context) error {
@@ -84,13 +84,13 @@ func (w *world) awaitAddresses(t *testing.T, tenant *fleet.Tenant, want int) {
 			}
 		}
 		if have != want || len(balancers.Items) != want {
-			return fmt.Errorf("it has %d, and %d LoadBalancers", have, len(balancers.Items))
+			return fmt.Errorf("got %d Addresses and %d LoadBalancers", have, len(balancers.Items))
 		}
 		return nil
 	})
 }
 
-// victims are all processes of ours, and the hub's.
+// victims returns all Fairlead processes and the hub's control plane processes.
 func (w *world) victims() []*testkit.Process {
 	all := append(w.Hub.Processes(), w.Manager.Process)
 	for _, p := range w.Proxies {

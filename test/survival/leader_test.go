@@ -27,13 +27,13 @@ import (
 )
 
 const (
-	// contended addresses for contenders Services: what one gives up another one gets.
+	// Each tenant has more Services than the pool has addresses, so released addresses are reused.
 	contended  = 8
 	contenders = 12
 )
 
-// leaderOverlap: the leading manager is stopped for longer than its Lease lasts, another one takes over, and the first goes on
-// where it was. Services come and go all the while, and there are fewer addresses than Services.
+// leaderOverlap pauses the leading manager until a standby takes over, then resumes it. Services
+// compete for too few addresses throughout, and no address may be allocated twice.
 func leaderOverlap(t *testing.T, w *world) {
 	w.contend(t)
 	leader := awaitLeader(t, w, "")
@@ -48,14 +48,14 @@ func leaderOverlap(t *testing.T, w *world) {
 		kubetest.Must(t, w.Manager.Process.Resume())
 		b.churn(t, contended)
 		if now := awaitLeader(t, w, ""); now != taken {
-			t.Errorf("%s leads, and %s did when the first was let go on", now, taken)
+			t.Errorf("the leader is %s after the old leader resumed, want %s", now, taken)
 		}
 		b.settle(t)
 	})
 	grants, again := b.close()
-	t.Logf("%d grants of %d addresses, %d of them to another Service than before", grants, contended, again)
+	t.Logf("%d allocations of %d addresses, %d of them to a different Service", grants, contended, again)
 	if again < contended {
-		t.Errorf("only %d of %d grants passed an address on: the claim could not fail", again, grants)
+		t.Errorf("only %d of %d allocations reused an address, too few for a meaningful test", again, grants)
 	}
 	for _, tenant := range w.Tenants {
 		for i := range contenders {
@@ -66,7 +66,7 @@ func leaderOverlap(t *testing.T, w *world) {
 	awaitLeader(t, w, leaderOf(t, w))
 }
 
-// contend makes a pool of few addresses, its class, and the Services of both tenants that want one.
+// createContenders creates a small AddressPool, its class, and competing Services in both tenants.
 func (w *world) contend(t *testing.T) {
 	t.Helper()
 	first := w.Network.Served().Addr().As4()
@@ -86,7 +86,7 @@ func (w *world) contend(t *testing.T) {
 
 func contender(i int) string { return fmt.Sprintf("contender-%d", i) }
 
-// churn deletes Services that have an address and makes them anew, for others to get it; between the two it waits for that.
+// churn deletes a third of the competing Services, calls between, and recreates them.
 func (w *world) churn(t *testing.T, round int, between func()) {
 	t.Helper()
 	for _, tenant := range w.Tenants {
@@ -114,19 +114,18 @@ func leaderOf(t *testing.T, w *world) string {
 	return ptr.Deref(l.Spec.HolderIdentity, "")
 }
 
-// awaitLeader waits for a manager that leads, and is another than that one.
+// waitForLeader waits for a leader whose identity differs from other, and returns that identity.
 func awaitLeader(t *testing.T, w *world, other string) (name string) {
 	t.Helper()
 	poll.Eventually(t, soon, "a manager to lead", func(context.Context) error {
 		if name = leaderOf(t, w); name == "" || name == other {
-			return fmt.Errorf("it is %q", name)
+			return fmt.Errorf("the Lease holder is %q", name)
 		}
 		return nil
 	})
 	return name
 }
 
-// secondManager stands by for the fleet's.
 func (w *world) secondManager(t *testing.T) *testkit.Process {
 	t.Helper()
 	kubeconfig, err := w.Hub.ServiceAccountKubeconfig(t.Context(), v1alpha1.SystemNamespace, "fairlead-manager")
@@ -143,14 +142,14 @@ func (w *world) secondManager(t *testing.T) *testkit.Process {
 	return p
 }
 
-// book notes each holder that the ledger ever had for the contended addresses.
+// allocationHistory records every holder of the addresses in the contended pool.
 type book struct {
 	w     *world
 	watch watch.Interface
 	done  chan struct{}
 
 	mu     sync.Mutex
-	grants map[string][]string // by address: its holders, as namespace/name, in order
+	grants map[string][]string // Each address's holders as namespace/name, oldest first.
 	wrong  []string
 }
 
@@ -174,15 +173,15 @@ func newBook(t *testing.T, w *world) *book {
 	return b
 }
 
-// note holds a change of the ledger to what may be: an address that was Granted goes to somebody else only by way of
-// Releasing and its deletion, and has one holder.
+// record checks a watch event for violations. An allocated Address must have exactly one holder,
+// and must enter Releasing before it is deleted or changes holders.
 func (b *book) note(a *v1alpha1.Address, event watch.EventType, phase map[string]v1alpha1.AddressPhase) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	was := phase[a.Name]
 	if event == watch.Deleted {
 		if was == v1alpha1.AddressGranted {
-			b.wrong = append(b.wrong, fmt.Sprintf("%s was deleted while it was granted to %v", a.Name, a.Spec.Holders))
+			b.wrong = append(b.wrong, fmt.Sprintf("%s was deleted while allocated to %v", a.Name, a.Spec.Holders))
 		}
 		delete(phase, a.Name)
 		return
@@ -192,7 +191,7 @@ func (b *book) note(a *v1alpha1.Address, event watch.EventType, phase map[string
 		return
 	}
 	if len(a.Spec.Holders) != 1 {
-		b.wrong = append(b.wrong, fmt.Sprintf("%s is granted to %v", a.Name, a.Spec.Holders))
+		b.wrong = append(b.wrong, fmt.Sprintf("%s is allocated to %v, want exactly one holder", a.Name, a.Spec.Holders))
 		return
 	}
 	holder := a.Spec.Holders[0].Namespace + "/" + a.Spec.Holders[0].Name
@@ -201,36 +200,36 @@ func (b *book) note(a *v1alpha1.Address, event watch.EventType, phase map[string
 	case len(had) == 0 || was != v1alpha1.AddressGranted:
 		b.grants[a.Name] = append(had, holder)
 	case had[len(had)-1] != holder:
-		b.wrong = append(b.wrong, fmt.Sprintf("%s was %s's and is %s's, and was not released in between", a.Name, had[len(had)-1], holder))
+		b.wrong = append(b.wrong, fmt.Sprintf("%s moved from %s to %s without being released", a.Name, had[len(had)-1], holder))
 	}
 }
 
-// churn has Services come and go until so many grants have passed an address on.
+// churn recreates Services until addresses have changed holders the given number of times.
 func (b *book) churn(t *testing.T, passed int) {
 	t.Helper()
 	round := 0
-	poll.Eventually(t, 2*soon, fmt.Sprintf("%d grants to pass an address on", passed), func(context.Context) error {
+	poll.Eventually(t, 2*soon, fmt.Sprintf("%d address reassignments", passed), func(context.Context) error {
 		before := b.granted()
 		b.w.churn(t, round, func() {
-			// Where none of those that went had an address, nobody gets one.
+			// A timeout is expected if none of the deleted Services had an address.
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
-			_ = poll.Until(ctx, look, "what was given up to be somebody's", func(context.Context) error {
+			_ = poll.Until(ctx, look, "a released address to be reallocated", func(context.Context) error {
 				if maps.Equal(b.granted(), before) {
-					return errors.New("nobody has got an address")
+					return errors.New("no address has changed holders")
 				}
 				return nil
 			})
 		})
 		round++
 		if _, n := b.count(); n < passed {
-			return fmt.Errorf("%d have", n)
+			return fmt.Errorf("got %d reassignments", n)
 		}
 		return nil
 	})
 }
 
-// granted is who had each address last.
+// lastHolders returns the most recent holder of each address.
 func (b *book) granted() map[string]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -241,7 +240,7 @@ func (b *book) granted() map[string]string {
 	return out
 }
 
-// count returns how many grants there were so far, and how many of them were to another holder than the one before.
+// count returns the number of allocations and how many of them changed an address's holder.
 func (b *book) count() (grants, passed int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -256,18 +255,18 @@ func (b *book) count() (grants, passed int) {
 	return grants, passed
 }
 
-// close ends the book, and counts.
+// close stops the watch and returns the final counts.
 func (b *book) close() (grants, passed int) {
 	b.watch.Stop()
 	<-b.done
 	return b.count()
 }
 
-// settle waits until each contended address has a holder, whose Service shows it and whose Pods answer there, and nobody
-// else shows it; and that the ledger never had two.
+// verify waits until each contended address appears on exactly one Service and reaches that
+// tenant's Pods. It then reports any recorded violations.
 func (b *book) settle(t *testing.T) {
 	t.Helper()
-	poll.Eventually(t, 2*soon, "each contended address to be one Service's", func(ctx context.Context) error {
+	poll.Eventually(t, 2*soon, "each contended address to belong to one Service", func(ctx context.Context) error {
 		shown := map[string]string{}
 		for _, tenant := range b.w.Tenants {
 			for i := range contenders {
@@ -276,7 +275,7 @@ func (b *book) settle(t *testing.T) {
 					continue
 				}
 				if other, taken := shown[a.String()]; taken {
-					return fmt.Errorf("%s is shown by %s and by %s's %s", a, other, tenant.Name(), contender(i))
+					return fmt.Errorf("%s appears both in tenant %s and on Service %s/%s", a, other, tenant.Name(), contender(i))
 				}
 				shown[a.String()] = tenant.Name()
 				if err := answers(ctx, tenant, a, b.w.all()...); err != nil {
@@ -285,7 +284,7 @@ func (b *book) settle(t *testing.T) {
 			}
 		}
 		if len(shown) != contended {
-			return fmt.Errorf("%d are shown", len(shown))
+			return fmt.Errorf("only %d addresses appear on Services", len(shown))
 		}
 		return nil
 	})
@@ -293,6 +292,6 @@ func (b *book) settle(t *testing.T) {
 	defer b.mu.Unlock()
 	if len(b.wrong) > 0 {
 		slices.Sort(b.wrong)
-		t.Errorf("the ledger: %s", strings.Join(b.wrong, "; "))
+		t.Errorf("invalid allocations: %s", strings.Join(b.wrong, "; "))
 	}
 }

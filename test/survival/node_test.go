@@ -24,11 +24,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// blindProxy: the checks of one proxy reach no node, while its clients' packets do. It sends on to all of them, takes none of
-// them from the other proxy, and un-programmes nothing; a Service that comes is published.
+// healthChecksBlocked drops one proxy's health checks but not its forwarded traffic. That proxy
+// must fail open, all LoadBalancers must stay Programmed, and new Services must still work.
 func blindProxy(t *testing.T, w *world) {
 	in := hostOf(w.Proxies[0].Process)
-	t.Cleanup(func() { _ = in.nft("delete table inet survival") }) // again, where a claim fails before
+	t.Cleanup(func() { _ = in.nft("delete table inet survival") }) // In case the test fails early.
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		kubetest.Must(t, in.nft("table inet survival { chain out { type filter hook output priority -10; ip daddr 10.20.0.0/16 drop; ip6 daddr fd00:20::/32 drop; }; }"))
 		for _, tenant := range w.Tenants {
@@ -36,7 +36,7 @@ func blindProxy(t *testing.T, w *world) {
 				w.awaitUnhealthy(t, tenant, node.Name, 1)
 			}
 		}
-		throughout(t, 5*time.Second, "all stays Programmed", w.programmed)
+		throughout(t, 5*time.Second, "all LoadBalancers stay Programmed", w.programmed)
 		makeService(t, w.Tenants[0], "meanwhile", "")
 		awaitAnswers(t, w.Tenants[0], awaitAddress(t, w.Tenants[0], "meanwhile"), w.all()...)
 		kubetest.Must(t, in.nft("delete table inet survival"))
@@ -49,8 +49,8 @@ func blindProxy(t *testing.T, w *world) {
 	deleteService(t, w.Tenants[0], "meanwhile")
 }
 
-// hangingNode: packets to a node vanish, while its Node says Ready. What goes there is lost until two checks have failed, and
-// nothing after; connections that are open elsewhere stay.
+// hangingNode drops all packets to a Ready node. Requests may fail only until two health checks
+// have failed. Connections to other nodes must stay open.
 func hangingNode(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	node := tenant.Nodes()[1]
@@ -66,7 +66,7 @@ func hangingNode(t *testing.T, w *world) {
 	w.onlyBetween(t, &reports[0], hung, hung.Add(noticed))
 	for _, lost := range reports[0].Lost {
 		if !strings.Contains(lost, "timeout") {
-			t.Errorf("lost otherwise than by silence: %s", lost)
+			t.Errorf("a connection failed with an error other than a timeout: %s", lost)
 		}
 	}
 	w.nothingFailed(t, &reports[1])
@@ -76,8 +76,8 @@ func hangingNode(t *testing.T, w *world) {
 	})
 }
 
-// stoppedNode: a node hangs, so that its kernel accepts connections and nobody answers. What goes there is lost until two
-// checks have failed, and nothing after.
+// stoppedNode simulates a node that accepts connections but never responds. Requests may fail only
+// until two health checks have failed.
 func stoppedNode(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	name, relays := w.anotherNode(t, tenant)
@@ -103,7 +103,7 @@ func stoppedNode(t *testing.T, w *world) {
 	w.awaitNoTarget(t, tenant, name)
 }
 
-// awaitUse waits until each proxy has sent connections to a node.
+// waitForTraffic waits until each proxy has sent connections to a node.
 func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
 	poll.Eventually(t, soon, "each proxy to use "+node, func(ctx context.Context) error {
@@ -113,7 +113,7 @@ func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
 			}
 			n, err := p.Connects(ctx, tenant.Name(), node)
 			if err == nil && n < 3 {
-				err = fmt.Errorf("%s has sent it %.0f connections", p.Name, n)
+				err = fmt.Errorf("%s made %.0f connections to the node, want at least 3", p.Name, n)
 			}
 			if err != nil {
 				return err
@@ -123,14 +123,14 @@ func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
 	})
 }
 
-// awaitUnhealthy waits until the hub says that so many proxies find a node so.
+// waitForUnhealthy waits until the given number of proxies report a node as unhealthy.
 func (w *world) awaitUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, proxies int) {
 	t.Helper()
-	prefix := fmt.Sprintf("Found so by %d of ", proxies)
+	prefix := fmt.Sprintf("The health check fails on %d of ", proxies)
 	poll.Eventually(t, soon, fmt.Sprintf("%s of %s to be unhealthy for %d proxies", node, tenant.Name(), proxies), func(ctx context.Context) error {
 		m, err := w.Member(ctx, tenant, node)
 		if err == nil && (m.State != "unhealthy" || !strings.HasPrefix(m.Message, prefix)) {
-			err = fmt.Errorf("it is %q: %s", m.State, m.Message)
+			err = fmt.Errorf("the target has state %q: %s", m.State, m.Message)
 		}
 		return err
 	})
@@ -138,17 +138,17 @@ func (w *world) awaitUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, 
 
 func (w *world) awaitNoTarget(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
-	poll.Eventually(t, soon, node+" to be no target any more", func(ctx context.Context) error {
+	poll.Eventually(t, soon, node+" to be removed from the TargetGroup", func(ctx context.Context) error {
 		is, err := w.isTarget(ctx, tenant, node)
 		if err == nil && is {
-			err = errors.New("it is one")
+			err = errors.New("the node is still a target")
 		}
 		return err
 	})
 }
 
-// anotherNode gives a tenant on loopback one more Node, which passes connections for the Service web, and health checks, on to its
-// first one. What it listens on can be cut: then its kernel accepts connections, and nobody answers.
+// addRelayNode adds a Node on loopback that relays web traffic and health checks to the tenant's
+// first node. Pausing the returned relays makes the node accept connections without responding.
 func (w *world) anotherNode(t *testing.T, tenant *fleet.Tenant) (string, []*fleet.Relay) {
 	t.Helper()
 	first := tenant.Nodes()[0].Address
@@ -166,13 +166,12 @@ func (w *world) anotherNode(t *testing.T, tenant *fleet.Tenant) (string, []*flee
 	return name, relays
 }
 
-// host is the network namespace of a process.
+// host identifies a network namespace by the PID of a process in it.
 type host int
 
-// hostOf a process that runs.
 func hostOf(p *testkit.Process) host { return host(p.PID()) }
 
-// nodesOf is where a tenant's nodes are.
+// nodesOf returns the network namespace of a tenant's nodes.
 func nodesOf(t *testing.T, tenant *fleet.Tenant) host {
 	t.Helper()
 	for _, p := range tenant.Processes() {
@@ -184,7 +183,7 @@ func nodesOf(t *testing.T, tenant *fleet.Tenant) host {
 	return 0
 }
 
-// Enter is testkit.Host's.
+// Enter implements testkit.Host.
 func (h host) Enter() error {
 	f, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", int(h)))
 	if err != nil {
@@ -194,12 +193,12 @@ func (h host) Enter() error {
 	return unix.Setns(int(f.Fd()), unix.CLONE_NEWNET)
 }
 
-// Dial is testkit.Host's.
+// Dial implements testkit.Host.
 func (h host) Dial(ctx context.Context, d net.Dialer, network, address string) (c net.Conn, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // and the thread ends with this goroutine
+		runtime.LockOSThread() // Never unlocked, so the thread exits with this goroutine.
 		if err = h.Enter(); err == nil {
 			c, err = d.DialContext(ctx, network, address)
 		}
@@ -212,7 +211,7 @@ func (h host) dial(ctx context.Context, network, address string) (net.Conn, erro
 	return h.Dial(ctx, net.Dialer{}, network, address)
 }
 
-// nft runs a command of nft there.
+// nft runs an nft command in the network namespace.
 func (h host) nft(command string) error {
 	p, err := testkit.StartProcess(testkit.Command{Name: "nft " + command, Path: "nft", Args: []string{command}, Host: h})
 	if err != nil {

@@ -28,11 +28,10 @@ import (
 
 const (
 	namespace = "default"
-	// webPort is the port of all Services here.
-	webPort = fleet.WebPort
+	webPort   = fleet.WebPort
 )
 
-// serveWeb makes the examples' Pods and Service in each tenant, and waits for answers through each proxy.
+// serveWeb applies the web example to each tenant and waits until it responds through each proxy.
 func (w *world) serveWeb(t *testing.T) {
 	t.Helper()
 	for _, tenant := range w.Tenants {
@@ -45,7 +44,7 @@ func (w *world) serveWeb(t *testing.T) {
 				return err
 			}
 			if d.Status.ReadyReplicas != 3 {
-				return fmt.Errorf("%d are ready", d.Status.ReadyReplicas)
+				return fmt.Errorf("got %d ready replicas, want 3", d.Status.ReadyReplicas)
 			}
 			return nil
 		})
@@ -55,10 +54,11 @@ func (w *world) serveWeb(t *testing.T) {
 	}
 }
 
-// makeService makes a Service, once one of the same name that was deleted is gone.
+// createService creates a Service. It waits for a terminating Service of the same name to
+// disappear.
 func makeService(t *testing.T, tenant *fleet.Tenant, name, class string) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s's Service %s to be made", tenant.Name(), name), func(ctx context.Context) error {
+	poll.Eventually(t, soon, fmt.Sprintf("%s's Service %s to be created", tenant.Name(), name), func(ctx context.Context) error {
 		old := &v1.Service{}
 		err := tenant.API.Create(ctx, fleet.WebService(name, class))
 		if !apierrors.IsAlreadyExists(err) {
@@ -66,7 +66,7 @@ func makeService(t *testing.T, tenant *fleet.Tenant, name, class string) {
 			return nil
 		}
 		if err := tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, old); err == nil && old.DeletionTimestamp == nil {
-			t.Fatalf("%s's Service %s is there already", tenant.Name(), name)
+			t.Fatalf("%s's Service %s already exists", tenant.Name(), name)
 		}
 		return err
 	})
@@ -77,7 +77,8 @@ func deleteService(t *testing.T, tenant *fleet.Tenant, name string) {
 	kubetest.Must(t, tenant.API.Delete(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}))
 }
 
-// giveUp turns a Service into one of type NodePort: it has no address any more, and who still sends to its node ports is answered.
+// changeToNodePort changes a Service's type to NodePort. That releases its address but keeps its
+// node ports open for proxies with stale configuration.
 func giveUp(t *testing.T, tenant *fleet.Tenant, name string) {
 	t.Helper()
 	kubetest.Must(t, tenant.API.Patch(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}},
@@ -94,7 +95,8 @@ func awaitAddress(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 	return a
 }
 
-// answers asks through each front once; each answer must be of a Pod of this tenant.
+// checkResponds sends one request through each proxy. Every response must come from the tenant's
+// Pods.
 func answers(ctx context.Context, tenant *fleet.Tenant, a netip.Addr, fronts ...front) error {
 	for _, f := range fronts {
 		if _, err := tenant.Request(ctx, f.Way(a, webPort), v1.ProtocolTCP, "web"); err != nil {
@@ -106,15 +108,15 @@ func answers(ctx context.Context, tenant *fleet.Tenant, a netip.Addr, fronts ...
 
 func awaitAnswers(t *testing.T, tenant *fleet.Tenant, a netip.Addr, fronts ...front) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s to answer for %s", a, tenant.Name()), func(ctx context.Context) error { return answers(ctx, tenant, a, fronts...) })
+	poll.Eventually(t, soon, fmt.Sprintf("%s to reach the Pods of %s", a, tenant.Name()), func(ctx context.Context) error { return answers(ctx, tenant, a, fronts...) })
 }
 
-// refuses tells whether each front refuses.
+// checkRefused returns an error unless every proxy refuses connections to the address.
 func refuses(ctx context.Context, a netip.Addr, fronts ...front) error {
 	for _, f := range fronts {
 		way := f.Way(a, webPort)
 		if _, err := way.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
-			return fmt.Errorf("%s through %s does not refuse: %v", a, way.Name, err)
+			return fmt.Errorf("%s through %s: got %v, want connection refused", a, way.Name, err)
 		}
 	}
 	return nil
@@ -122,16 +124,16 @@ func refuses(ctx context.Context, a netip.Addr, fronts ...front) error {
 
 func awaitRefusal(t *testing.T, a netip.Addr, fronts ...front) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s to refuse", a), func(ctx context.Context) error { return refuses(ctx, a, fronts...) })
+	poll.Eventually(t, soon, fmt.Sprintf("%s to refuse connections", a), func(ctx context.Context) error { return refuses(ctx, a, fronts...) })
 }
 
-// annotateNode sets an annotation of a Node, or takes it away where value is nil.
+// annotateNode sets a Node annotation, or removes it if value is nil.
 func annotateNode(t *testing.T, tenant *fleet.Tenant, node, annotation string, value any) {
 	t.Helper()
 	patchNode(t, tenant, node, "annotations", annotation, value)
 }
 
-// labelNode is annotateNode for labels.
+// labelNode sets a Node label, or removes it if value is nil.
 func labelNode(t *testing.T, tenant *fleet.Tenant, node, label string, value any) {
 	t.Helper()
 	patchNode(t, tenant, node, "labels", label, value)
@@ -144,13 +146,13 @@ func patchNode(t *testing.T, tenant *fleet.Tenant, node, field, key string, valu
 	kubetest.Must(t, tenant.API.Patch(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, client.RawPatch(types.MergePatchType, text)))
 }
 
-// isTarget tells whether the hub has a tenant's node as a target.
+// isTarget reports whether the node is in the tenant's TargetGroup.
 func (w *world) isTarget(ctx context.Context, tenant *fleet.Tenant, node string) (bool, error) {
 	g, err := w.NodesGroup(ctx, tenant)
 	return slices.ContainsFunc(g.Spec.Targets, func(x v1alpha1.Target) bool { return x.Name == node }), err
 }
 
-// awaitState waits until the hub says that of a tenant's node, with that message.
+// waitForTargetState waits until the TargetGroup reports the given state and message for a node.
 func (w *world) awaitState(t *testing.T, tenant *fleet.Tenant, node, state, message string) {
 	t.Helper()
 	poll.Eventually(t, soon, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
@@ -158,13 +160,13 @@ func (w *world) awaitState(t *testing.T, tenant *fleet.Tenant, node, state, mess
 	})
 }
 
-// fence sets a Proxy's fence; reason "": takes it away.
+// fence sets a Proxy's spec.fenced, or clears it if reason is empty.
 func (w *world) fence(t *testing.T, proxy, reason string) {
 	t.Helper()
 	kubetest.Must(t, w.tryFence(t, proxy, reason))
 }
 
-// tryFence is fence, which the hub may refuse.
+// tryFence is like fence but returns the error.
 func (w *world) tryFence(t *testing.T, proxy, reason string) error {
 	patch := `{"spec":{"fenced":null}}`
 	if reason != "" {
@@ -173,7 +175,7 @@ func (w *world) tryFence(t *testing.T, proxy, reason string) error {
 	return w.Hub.API.Patch(t.Context(), &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: proxy}}, client.RawPatch(types.MergePatchType, []byte(patch)))
 }
 
-// awaitProxy waits until a Proxy has that reason in its condition Ready.
+// waitForProxyReason waits until a Proxy's Ready condition has the given reason.
 func (w *world) awaitProxy(t *testing.T, proxy, reason string) {
 	t.Helper()
 	poll.Eventually(t, soon, proxy+" to be "+reason, func(ctx context.Context) error {
@@ -183,13 +185,13 @@ func (w *world) awaitProxy(t *testing.T, proxy, reason string) {
 		}
 		c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
 		if c == nil || c.Reason != reason {
-			return fmt.Errorf("its condition is %v", c)
+			return fmt.Errorf("unexpected condition %v", c)
 		}
 		return nil
 	})
 }
 
-// programmed is an error if a LoadBalancer of any tenant is not Programmed.
+// checkProgrammed returns an error unless all LoadBalancers are Programmed.
 func (w *world) programmed(ctx context.Context) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := w.Hub.API.List(ctx, list); err != nil {
@@ -201,13 +203,13 @@ func (w *world) programmed(ctx context.Context) error {
 	for i := range list.Items {
 		l := &list.Items[i]
 		if !meta.IsStatusConditionTrue(l.Status.Conditions, clusterv1.ConditionProgrammed) {
-			return fmt.Errorf("LoadBalancer %s/%s is not: %v", l.Namespace, l.Name, meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed))
+			return fmt.Errorf("LoadBalancer %s/%s is not Programmed: %v", l.Namespace, l.Name, meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed))
 		}
 	}
 	return nil
 }
 
-// gone takes what a Get returned: it is an error unless there is no such object.
+// checkNotFound takes the results of a Get and returns nil only if the object does not exist.
 func gone[T client.Object](o T, err error) error {
 	switch {
 	case apierrors.IsNotFound(err):
@@ -215,5 +217,5 @@ func gone[T client.Object](o T, err error) error {
 	case err != nil:
 		return err
 	}
-	return fmt.Errorf("%s is still there", o.GetName())
+	return fmt.Errorf("%s still exists", o.GetName())
 }

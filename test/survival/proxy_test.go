@@ -23,20 +23,21 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// extra is a proxy beside the fleet's, on loopback, whose way to the hub can be cut.
+// extraProxy is an additional proxy on loopback. It reaches the hub through a relay that tests can
+// pause.
 type extra struct {
 	*fleet.Relay
 	name string
-	// block is the second byte of the addresses that it binds.
+	// block is the second octet of the addresses that the proxy binds.
 	block   byte
 	command testkit.Command
 	process *testkit.Process
-	// metrics is it as the fleet would see it.
+	// metrics is used only to scrape the proxy.
 	metrics *fleet.Proxy
 	state   string
 }
 
-// Way is how clients reach a granted address through it.
+// Route returns the client route to an allocated address through this proxy.
 func (x *extra) Way(a netip.Addr, port uint16) traffic.Way {
 	return traffic.Way{Name: x.name, Address: netip.AddrPortFrom(x.at(a), port)}
 }
@@ -47,8 +48,8 @@ func (x *extra) at(a netip.Addr) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-// newExtra makes a proxy with an identity of that name, which must be there once only, and starts it. At the end of the
-// test it is killed, and its Proxy deleted.
+// startExtraProxy starts a proxy with the given name. Test cleanup kills the process and deletes
+// its Proxy object.
 func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 	t.Helper()
 	account := &v1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}}
@@ -80,26 +81,27 @@ func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 	return x
 }
 
-// awaitFiled waits until its file has an address: what is added comes there within a second.
+// waitForCheckpoint waits until the proxy's checkpoint contains the address, which can take a
+// second.
 func (x *extra) awaitFiled(t *testing.T, a netip.Addr) {
 	t.Helper()
-	poll.Eventually(t, soon, "the file of "+x.name+" to have "+a.String(), func(context.Context) error {
+	poll.Eventually(t, soon, "the checkpoint of "+x.name+" to contain "+a.String(), func(context.Context) error {
 		text, err := os.ReadFile(filepath.Join(x.state, x.name+".last-good"))
 		if err == nil && !strings.Contains(string(text), fmt.Sprintf(`"address":%q`, a)) {
-			err = errors.New("it has not")
+			err = errors.New("the address is not in the checkpoint")
 		}
 		return err
 	})
 }
 
-// hubAddress is an address of the hub's own subnet.
+// hubAddress returns an address in the hub's subnet.
 func (w *world) hubAddress(host byte) netip.Addr {
 	b := w.Hub.Subnet().Addr().As4()
 	b[3] = host
 	return netip.AddrFrom4(b)
 }
 
-// awaitWeb waits until both tenants' Services answer through it.
+// waitForWeb waits until both tenants' web Services respond through the given proxies.
 func (w *world) awaitWeb(t *testing.T, fronts ...front) {
 	t.Helper()
 	for i, tenant := range w.Tenants {

@@ -8,23 +8,24 @@ import (
 	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
-// inKernel are the failures of a fleet whose kernels carry the traffic: nothing of ours that dies may cost a connection.
+// nftablesScenarios run with forwarding in the kernel, where a proxy crash must not break
+// connections.
 var inKernel = []scenario{
 	{name: "StoppedProxy", run: stoppedProxy},
-	{name: "BlindProxy", run: blindProxy},
+	{name: "HealthChecksBlocked", run: blindProxy},
 	{name: "HangingNode", run: hangingNode},
 	{name: "LeaderOverlap", run: leaderOverlap},
-	{name: "KilledParts", run: killedParts, kills: true},
+	{name: "RandomCrashes", run: killedParts, kills: true},
 	{name: "HubRestored", run: hubRestored},
 	{name: "TenantLost", run: tenantLost, once: true},
 }
 
-// inProcess are those of a fleet whose proxies carry it themselves.
+// builtinScenarios run with forwarding in the proxy process.
 var inProcess = []scenario{
 	{name: "StoppedNode", run: stoppedNode},
-	{name: "ReturnedProxy", run: returnedProxy},
+	{name: "StaleCheckpoint", run: returnedProxy},
 	{name: "FencedProxy", run: fencedProxy},
-	{name: "SameName", run: sameName},
+	{name: "DuplicateName", run: sameName},
 	{name: "TenantRestored", run: tenantRestored},
 	{name: "SecondCluster", run: secondCluster},
 	{name: "NodesWithoutKubeProxy", run: nodesWithoutKubeProxy},

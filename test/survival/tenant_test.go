@@ -21,8 +21,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// tenantDeleted: a Tenant is deleted while its agent is at work and its Services are served. Nothing happens to them, and the
-// Tenant says what holds it. When the last Service is gone so is the Tenant, and its agent brings nothing back.
+// tenantDeleted deletes a Tenant that still has Services. The deletion must be blocked, without
+// affecting traffic, until the last Service is deleted. The agent must not recreate anything.
 func tenantDeleted(t *testing.T, w *world) {
 	leaving := w.Tenants[1]
 	w.window(t, w.all(), [2]int{held, held}, func() { w.deleteHeld(t, leaving) })
@@ -34,15 +34,16 @@ func tenantDeleted(t *testing.T, w *world) {
 	})
 }
 
-// tenantLost: a tenant's cluster is gone for good, and its agent with it. What it made is served on, for as long as it takes a
-// person to see it; its nodes, here, live on. Then the Tenant is suspended and deleted, and all of it goes without its agent.
+// tenantLost permanently stops a tenant's API server and agent while its nodes keep running. Its
+// load balancers must keep working until the Tenant is both deleted and suspended. The manager must
+// then clean up without the agent.
 func tenantLost(t *testing.T, w *world) {
 	lost := w.Tenants[1]
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		kubetest.Must(t, lost.Agent.Stop(t.Context()))
 		kubetest.Must(t, lost.StopAPIServer(t.Context()))
 		if scaled(0, time.Minute) > 0 {
-			poll.Eventually(t, 4*time.Minute, "the Tenant to say that its agent is silent", func(ctx context.Context) error {
+			poll.Eventually(t, 4*time.Minute, "the Tenant to report an expired agent Lease", func(ctx context.Context) error {
 				return w.says(ctx, lost, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonAgentSilent)
 			})
 		}
@@ -60,30 +61,31 @@ func tenantOf(t *fleet.Tenant) *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.Name()}}
 }
 
-// says is an error unless a Tenant's condition has that reason.
+// checkTenantReason returns an error unless a Tenant's condition has the given reason.
 func (w *world) says(ctx context.Context, tenant *fleet.Tenant, condition, reason string) error {
 	o := tenantOf(tenant)
 	if err := w.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 		return err
 	}
 	if c := meta.FindStatusCondition(o.Status.Conditions, condition); c == nil || c.Reason != reason {
-		return fmt.Errorf("its condition is %v", c)
+		return fmt.Errorf("unexpected condition %v", c)
 	}
 	return nil
 }
 
-// deleteHeld deletes a Tenant and sees that it is held.
+// checkDeletionBlocked deletes a Tenant and checks that the deletion stays blocked.
 func (w *world) deleteHeld(t *testing.T, tenant *fleet.Tenant) {
 	t.Helper()
 	kubetest.Must(t, w.Hub.API.Delete(t.Context(), tenantOf(tenant)))
 	held := func(ctx context.Context) error {
 		return w.says(ctx, tenant, v1alpha1.ConditionDeletionHeld, v1alpha1.ReasonInUse)
 	}
-	poll.Eventually(t, soon, "the Tenant to say what holds it", held)
-	throughout(t, 3*time.Second, "the Tenant is held", held)
+	poll.Eventually(t, soon, "the Tenant to report DeletionBlocked", held)
+	throughout(t, 3*time.Second, "the Tenant's deletion stays blocked", held)
 }
 
-// awaitTenantGone waits until nothing is left of a Tenant that had an address, and sees that nothing comes back.
+// waitForTenantDeletion waits until a Tenant and its objects are deleted, and checks that they are
+// not recreated.
 func (w *world) awaitTenantGone(t *testing.T, tenant *fleet.Tenant, a netip.Addr) {
 	t.Helper()
 	nothing := func(ctx context.Context) error {
@@ -103,9 +105,9 @@ func (w *world) awaitTenantGone(t *testing.T, tenant *fleet.Tenant, a netip.Addr
 		}
 		return gone(w.Ledger(ctx, a))
 	}
-	poll.Eventually(t, soon, "nothing to be left of "+tenant.Name(), nothing)
+	poll.Eventually(t, soon, "the deletion of all objects of "+tenant.Name(), nothing)
 	if err := refuses(t.Context(), a, w.all()...); err != nil {
 		t.Error(err)
 	}
-	throughout(t, 3*time.Second, "nothing of "+tenant.Name()+" comes back", nothing)
+	throughout(t, 3*time.Second, "the objects of "+tenant.Name()+" stay deleted", nothing)
 }

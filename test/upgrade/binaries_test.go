@@ -17,10 +17,10 @@ import (
 // fromEnv names a commit to upgrade from instead of the baseline.
 const fromEnv = "FAIRLEAD_UPGRADE_FROM"
 
-// code is what must differ between two versions for their difference to be worth a test.
+// sourceDirs lists the directories that are compared to decide whether two versions differ.
 var code = []string{"api", "cmd", "internal", "config"}
 
-// binaries builds the version before, which is that of a commit, and this one.
+// buildBinaries builds the baseline commit and the working tree.
 func binaries(t *testing.T) (commit, before, now string) {
 	t.Helper()
 	root, err := testkit.ModuleRoot()
@@ -34,14 +34,14 @@ func binaries(t *testing.T) (commit, before, now string) {
 		archive := filepath.Join(source, "source.tar")
 		mustRun(t, root, "git", "archive", "--format=tar", "--output="+archive, commit)
 		mustRun(t, source, "tar", "-xf", archive)
-		// Beside it first: what is there is whole.
+		// Build under a temporary name so that a partial binary is never cached.
 		mustRun(t, source, "go", "build", "-o", before+".new", "./cmd/fairlead")
 		kubetest.Must(t, os.Rename(before+".new", before))
 	}
 	return commit, before, kubetest.Build(t, "cmd/fairlead")
 }
 
-// candidates are the commits that may be upgraded from, the newest first.
+// candidates returns the commits to try as the baseline, newest first.
 func candidates(t *testing.T) []string {
 	t.Helper()
 	if commit := os.Getenv(fromEnv); commit != "" {
@@ -52,19 +52,20 @@ func candidates(t *testing.T) []string {
 	return strings.Fields(string(b))
 }
 
-// choose returns the whole name of the first commit that is another version than this tree.
+// chooseBaseline returns the full hash of the first commit whose code differs from the working
+// tree.
 func choose(root string, commits []string) (string, error) {
 	for _, commit := range commits {
 		out, err := run(root, "git", "rev-parse", "--verify", "--quiet", commit+"^{commit}")
 		if err != nil {
-			return "", fmt.Errorf("commit %s, from which the test upgrades, isn't in this clone: run `git fetch --unshallow`, or clone without --depth (%w)", commit, err)
+			return "", fmt.Errorf("baseline commit %s is not in this clone; run `git fetch --unshallow`, or clone without --depth: %w", commit, err)
 		}
 		commit = strings.TrimSpace(out)
 		if _, err := run(root, "git", append([]string{"diff", "--quiet", commit, "--"}, code...)...); err != nil {
 			return commit, nil
 		}
 	}
-	return "", fmt.Errorf("commits %v have the same code as this tree, so that nothing would be upgraded: name an older one", commits)
+	return "", fmt.Errorf("commits %v have the same code as the working tree; choose an older baseline", commits)
 }
 
 func mustRun(t *testing.T, dir, name string, args ...string) {
@@ -84,7 +85,6 @@ func run(dir, name string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// A clone that lacks the commit says what to do, and a version is not upgraded to itself.
 func TestWhatIsUpgradedFrom(t *testing.T) {
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
@@ -92,16 +92,16 @@ func TestWhatIsUpgradedFrom(t *testing.T) {
 	mustRun(t, dir, "git", "clone", "--quiet", "--depth=1", "file://"+root, "shallow")
 	shallow := filepath.Join(dir, "shallow")
 	if _, err := choose(shallow, candidates(t)); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
-		t.Errorf("in a shallow clone: %v", err)
+		t.Errorf("shallow clone: got %v, want advice to fetch the history", err)
 	}
 	if _, err := choose(shallow, []string{"HEAD"}); err == nil || !strings.Contains(err.Error(), "same code") {
-		t.Errorf("from the same version: %v", err)
+		t.Errorf("identical baseline: got %v, want an error about the same code", err)
 	}
 	mustRun(t, shallow, "git", "rm", "-q", "-r", "cmd")
 	mustRun(t, shallow, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-q", "-m", "next")
 	head, err := run(shallow, "git", "rev-parse", "HEAD~1")
 	kubetest.Must(t, err)
 	if got, err := choose(shallow, []string{"HEAD", "HEAD~1"}); err != nil || got != strings.TrimSpace(head) {
-		t.Errorf("from the version before: %q, %v", got, err)
+		t.Errorf("got baseline %q (error: %v), want HEAD~1", got, err)
 	}
 }

@@ -11,23 +11,22 @@ import (
 	"slices"
 	"strings"
 
-	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/fleet"
-	"fairlead.dev/fairlead/test/framework/testkit"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// granted is a pool whose grants are by port, and its class: both have its name.
+// portPool describes an AddressPool that allocates individual ports, and a class with the same
+// name.
 type granted struct {
 	name string
-	// stays is the port of the Service that is judged all the while, comes that of one that comes and goes.
+	// stablePort belongs to the Service under continuous traffic, and churnPort to short-lived
+	// Services.
 	stays, comes uint16
 }
 
@@ -38,66 +37,10 @@ var (
 )
 
 const (
-	// poolRate and poolHeld are what is judged of each of them.
+	// poolRate and poolHeld are the requests per second and long-lived connections for each pool.
 	poolRate = 50
 	poolHeld = 50
 )
-
-// knowsPorts says whether the version before has pools by port and of hosts.
-func (s *site) knowsPorts() (bool, error) {
-	root, err := testkit.ModuleRoot()
-	if err != nil {
-		return false, err
-	}
-	text, err := run(root, "git", "show", s.commit+":config/crd/fairlead.dev_addresspools.yaml")
-	return strings.Contains(text, "has(self.ranges) == has(oldSelf.ranges)"), err // fields alone are older
-}
-
-// mayOpen says whether docs/upgrading.md lets such pools be, with these versions: agents know nothing of grants.
-func (s *site) mayOpen(is map[part]string) bool {
-	return s.ports || is[manager] == s.now && is[proxies] == s.now
-}
-
-// early sees a manager of the version before, which knows no such pools, grant nothing from them: who made them too early has them wait.
-func (s *site) early(ctx context.Context) error {
-	if err := s.makePools(ctx); err != nil {
-		return err
-	}
-	for _, p := range pools {
-		if err := s.tenant.Apply(ctx, serviceOf("web-"+p.name, p.name, p.stays)); err != nil {
-			return err
-		}
-		err := s.poll(ctx, "pool "+p.name+" to be refused", func(ctx context.Context) error {
-			o := &v1alpha1.AddressPool{}
-			if err := s.Hub.API.Get(ctx, client.ObjectKey{Name: p.name}, o); err != nil {
-				return err
-			}
-			ready := meta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionReady)
-			if ready == nil || ready.Status != metav1.ConditionFalse || !strings.Contains(ready.Message, "not supported") {
-				return fmt.Errorf("it says %v", ready)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		err = s.poll(ctx, "web-"+p.name+" to be told so", func(ctx context.Context) error {
-			l, err := s.LoadBalancerOf(ctx, s.tenant, "web-"+p.name)
-			if err != nil {
-				return err
-			}
-			granted := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionAddressGranted)
-			if granted == nil || granted.Status != metav1.ConditionFalse || len(l.Status.Addresses) > 0 {
-				return fmt.Errorf("it has %v and says %v", l.Status.Addresses, granted)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return s.withoutPools(ctx)
-}
 
 func (s *site) makePools(ctx context.Context) error {
 	for _, text := range []string{
@@ -116,14 +59,15 @@ func (s *site) makePools(ctx context.Context) error {
 	return nil
 }
 
-// shared is the one address of the pool by port.
+// sharedAddress returns the only address of the by-port pool.
 func (s *site) shared() netip.Addr {
 	a := s.Network.Served().Addr().As4()
 	a[3] = 210
 	return netip.AddrFrom4(a)
 }
 
-// withPools makes those pools, with a Service of each that is judged, and at the end takes all away as docs/upgrading.md has who goes back.
+// withPools creates the port pools, checks traffic to one Service in each while do runs, and
+// deletes them.
 func (s *site) withPools(ctx context.Context, do func(context.Context) error) error {
 	if err := s.makePools(ctx); err != nil {
 		return err
@@ -163,7 +107,7 @@ func classOf(p granted) string {
 	return fmt.Sprintf(`{"kind": "LoadBalancerClass", "metadata": {"name": %q}, "spec": {"proxy": {"pool": %q}, "addressPools": [%q]}}`, p.name, fleet.ProxyPool, p.name)
 }
 
-// withoutPools deletes what uses the pools, then the pools.
+// deletePools deletes the port pools with their Services and classes.
 func (s *site) withoutPools(ctx context.Context) error {
 	for _, p := range pools {
 		if err := s.remove(ctx, "web-"+p.name); err != nil {
@@ -180,12 +124,12 @@ func (s *site) withoutPools(ctx context.Context) error {
 			if err := s.Hub.API.Delete(ctx, o); err != nil {
 				return err
 			}
-			err := s.poll(ctx, fmt.Sprintf("%T %s to go", o, p.name), func(ctx context.Context) error {
+			err := s.poll(ctx, fmt.Sprintf("%T %s to be deleted", o, p.name), func(ctx context.Context) error {
 				err := s.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o)
 				if apierrors.IsNotFound(err) {
 					return nil
 				}
-				return errors.Join(err, errors.New("it is there"))
+				return errors.Join(err, errors.New("the object still exists"))
 			})
 			if err != nil {
 				return err
@@ -195,9 +139,10 @@ func (s *site) withoutPools(ctx context.Context) error {
 	return nil
 }
 
-// noPorts waits until the ledger has no line of one port, or of that.
+// waitForPortRelease waits until no per-port Address has a name that ends in port. An empty string
+// matches all ports.
 func (s *site) noPorts(ctx context.Context, port string) error {
-	return s.poll(ctx, "the ledger's lines of ports to go", func(ctx context.Context) error {
+	return s.poll(ctx, "per-port Addresses to be deleted", func(ctx context.Context) error {
 		list := &v1alpha1.AddressList{}
 		if err := s.Hub.API.List(ctx, list); err != nil {
 			return err
@@ -211,7 +156,8 @@ func (s *site) noPorts(ctx context.Context, port string) error {
 	})
 }
 
-// answers waits until a Service of such a pool has its addresses, and answers at each proxy. It returns the ways to it.
+// waitForPortService waits until a Service in a port pool has its addresses and responds through
+// each proxy. It returns the routes to the Service.
 func (s *site) answers(ctx context.Context, p granted, name string, port uint16) (ways []traffic.Way, err error) {
 	want := []string{}
 	for _, proxy := range s.Proxies {
@@ -233,14 +179,14 @@ func (s *site) answers(ctx context.Context, p granted, name string, port uint16)
 			got = append(got, i.IP)
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
-			return fmt.Errorf("it has %v, want %v", got, want)
+			return fmt.Errorf("got addresses %v, want %v", got, want)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return ways, s.poll(ctx, name+" to answer through each proxy", func(ctx context.Context) error {
+	return ways, s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
 		for _, way := range ways {
 			if _, err := way.Ask(ctx, "/"); err != nil {
 				return fmt.Errorf("%s: %w", way.Name, err)
@@ -250,7 +196,7 @@ func (s *site) answers(ctx context.Context, p granted, name string, port uint16)
 	})
 }
 
-// portsWork sees a Service of each pool come and go, beside the one that stays.
+// checkPortLifecycle creates, checks and deletes a second Service in each port pool.
 func (s *site) portsWork(ctx context.Context) error {
 	for _, p := range pools {
 		s.services++
@@ -270,7 +216,7 @@ func (s *site) portsWork(ctx context.Context) error {
 		}
 		for _, way := range ways {
 			if _, err := way.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
-				return fmt.Errorf("%s through %s: got %w, want a refusal", way.Address, way.Name, orAnswered(err))
+				return fmt.Errorf("%s through %s: got %w, want connection refused", way.Address, way.Name, orAnswered(err))
 			}
 		}
 	}

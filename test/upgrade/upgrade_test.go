@@ -6,14 +6,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/test/framework/fleet"
 )
 
-// part is what has a version of its own: all proxies are one.
+// component is a unit that is upgraded independently. All proxies count as one component.
 type part string
 
 const (
@@ -22,14 +21,15 @@ const (
 	proxies part = "proxies"
 )
 
-// tries is how often the walk is judged until that proves something.
+// maxAttempts limits how often the sequence runs if the machine is too busy to reach the request
+// rate.
 const tries = 3
 
-// walk visits each mixture of two versions of the three parts, changing one at a time, and ends where it began: upgrades and
-// downgrades, each part before each other. While proxies change, each pool is of two versions for a while.
+// sequence lists which component switches versions at each step. It visits all eight combinations
+// of old and new, and ends where it started. Proxies switch one at a time, so their pool briefly
+// runs both versions.
 var walk = []part{manager, agent, manager, proxies, manager, agent, manager, proxies}
 
-// TestTheWalkVisitsEachMixture so that no pair of versions is left out.
 func TestTheWalkVisitsEachMixture(t *testing.T) {
 	now, seen := map[part]bool{}, map[[3]bool]bool{}
 	for _, p := range walk {
@@ -37,28 +37,29 @@ func TestTheWalkVisitsEachMixture(t *testing.T) {
 		seen[[3]bool{now[manager], now[agent], now[proxies]}] = true
 	}
 	if len(seen) != 8 || now[manager] || now[agent] || now[proxies] {
-		t.Errorf("%d mixtures are visited; it ends at %v", len(seen), now)
+		t.Errorf("got %d combinations and final state %v, want 8 and all components rolled back", len(seen), now)
 	}
 }
 
-// TestUpgradeAndBack begins with the kinds and roles, as docs/upgrading.md does; these stay when the parts go back.
+// TestUpgradeBuiltin upgrades CRDs and RBAC roles first, and keeps them when components roll back.
 func TestUpgradeAndBack(t *testing.T) { upgrade(t, "builtin") }
 
-// TestUpgradeAndBackInKernel is the same with nftables, whose proxies are stopped and started.
+// TestUpgradeNftables is like TestUpgradeBuiltin, but stops and starts proxies instead of hot
+// restarting them.
 func TestUpgradeAndBackInKernel(t *testing.T) { upgrade(t, "nftables") }
 
 func upgrade(t *testing.T, dataplane string) {
 	s := start(t, dataplane)
 	report := s.judge(s.walk)
-	for try := 1; try < tries && report.Wrong() == "" && cmp.Or(report.Busy(), s.busy) != ""; try++ { // it ends where it began
-		t.Logf("it proves nothing, and is walked again: %s", cmp.Or(report.Busy(), s.busy))
+	for try := 1; try < tries && report.Wrong() == "" && cmp.Or(report.Busy(), s.busy) != ""; try++ {
+		t.Logf("repeating an inconclusive measurement: %s", cmp.Or(report.Busy(), s.busy))
 		report = s.judge(s.walk)
 	}
 	if why := cmp.Or(report.Verdict(), s.busy); why != "" {
 		t.Error(why)
 	}
 	if report.Sent < fewest || report.Held != held {
-		t.Errorf("only %d requests and %d connections were judged", report.Sent, report.Held)
+		t.Errorf("measured only %d requests and %d connections", report.Sent, report.Held)
 	}
 	if dataplane == "builtin" {
 		s.files(t.Context())
@@ -67,53 +68,32 @@ func upgrade(t *testing.T, dataplane string) {
 	s.leave()
 }
 
-// walk changes part after part, and sees that the mixture works.
+// runSequence upgrades the CRDs and RBAC roles, then tests every combination of versions.
 func (s *site) walk(ctx context.Context) error {
 	if err := s.works(ctx); err != nil {
-		return fmt.Errorf("the version before: %w", err)
+		return fmt.Errorf("old version: %w", err)
 	}
 	if err := s.installNow(ctx); err != nil {
-		return fmt.Errorf("installing kinds and roles: %w", err)
+		return fmt.Errorf("installing CRDs and RBAC roles: %w", err)
 	}
 	if err := s.works(ctx); err != nil {
-		return fmt.Errorf("the version before, with the kinds and roles of now: %w", err)
+		return fmt.Errorf("old version with new CRDs and RBAC roles: %w", err)
 	}
 	is := map[part]string{manager: s.before, agent: s.before, proxies: s.before}
-	if !s.ports {
-		if err := s.early(ctx); err != nil {
-			return fmt.Errorf("pools that the version before doesn't know: %w", err)
-		}
-	}
-	steps := walk
-	for len(steps) > 0 && !s.mayOpen(is) {
-		if err := s.step(ctx, is, steps[0]); err != nil {
-			return err
-		}
-		steps = steps[1:]
-	}
-	err := s.withPools(ctx, func(ctx context.Context) error {
+	return s.withPools(ctx, func(ctx context.Context) error {
 		if err := s.works(ctx); err != nil {
-			return fmt.Errorf("pools by port and of hosts: %w", err)
+			return fmt.Errorf("old version with port pools: %w", err)
 		}
-		for len(steps) > 0 {
-			next := maps.Clone(is)
-			if next[steps[0]] = s.other(is[steps[0]]); !s.mayOpen(next) {
-				break
-			}
-			if err := s.step(ctx, is, steps[0]); err != nil {
+		for _, p := range walk {
+			if err := s.step(ctx, is, p); err != nil {
 				return err
 			}
-			steps = steps[1:]
 		}
 		return nil
 	})
-	for ; err == nil && len(steps) > 0; steps = steps[1:] {
-		err = s.step(ctx, is, steps[0])
-	}
-	return err
 }
 
-// step brings a part to its other version, and sees that the mixture works.
+// step switches a component to its other version and tests the resulting combination.
 func (s *site) step(ctx context.Context, is map[part]string, p part) error {
 	is[p] = s.other(is[p])
 	began := time.Now()
@@ -124,11 +104,7 @@ func (s *site) step(ctx context.Context, is map[part]string, p part) error {
 	if err := s.works(ctx); err != nil {
 		return fmt.Errorf("%s: %w", mixture, err)
 	}
-	with := "a Service came and went"
-	if s.open {
-		with = "Services of each pool came and went"
-	}
-	s.t.Logf("%s: %s %s after the change began", mixture, with, time.Since(began).Round(10*time.Millisecond))
+	s.t.Logf("%s: passed after %s", mixture, time.Since(began).Round(10*time.Millisecond))
 	return nil
 }
 
@@ -141,9 +117,9 @@ func (s *site) other(binary string) string {
 
 func (s *site) word(binary string) string {
 	if binary == s.before {
-		return "before"
+		return "old"
 	}
-	return "now"
+	return "new"
 }
 
 func (s *site) change(ctx context.Context, p part, binary string) error {
@@ -161,7 +137,8 @@ func (s *site) change(ctx context.Context, p part, binary string) error {
 	return nil
 }
 
-// changeProxy does as docs/running-proxies.md says for the data plane.
+// changeProxy switches a proxy's binary, with a hot restart for builtin and a plain restart for
+// nftables.
 func (s *site) changeProxy(ctx context.Context, p *fleet.Proxy, binary string) error {
 	o, err := s.proxy(ctx, p)
 	if err != nil {
@@ -178,8 +155,8 @@ func (s *site) changeProxy(ctx context.Context, p *fleet.Proxy, binary string) e
 	return s.next(ctx, p, o.Status.Boot)
 }
 
-// control sees that the judge notices a restart that is none of those: without a hand-over where sockets are the process's own, and
-// with the rules taken away where the kernel has them.
+// testDisruptionIsDetected checks that the measurement detects a disruptive restart. It restarts a
+// builtin proxy without a hot restart, or deletes an nftables proxy's rules.
 func (s *site) control() {
 	s.t.Helper()
 	p := s.Proxies[1]
@@ -192,7 +169,7 @@ func (s *site) control() {
 			return err
 		}
 		if s.dataplane != "builtin" {
-			if err := s.run(ctx, p, "purge", "proxy", "purge", "--dataplane="+s.dataplane); err != nil {
+			if err := s.run(ctx, p, "cleanup", "proxy", "purge", "--dataplane="+s.dataplane); err != nil {
 				return err
 			}
 			if err := s.refusesFor(ctx, p, time.Second); err != nil {
@@ -205,6 +182,6 @@ func (s *site) control() {
 		return s.next(ctx, p, o.Status.Boot)
 	})
 	if report.Failed == 0 || len(report.Lost) == 0 {
-		s.t.Errorf("a restart that cuts connections was not noticed: %s", report.String())
+		s.t.Errorf("the measurement did not detect a disruptive restart: %s", report.String())
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// waiting has the first tenant hold the one address of pool scarce, and the second wait for it.
+// contendForAddress allocates the only address of pool "scarce" to the first tenant and creates a
+// pending Service in the second.
 func (w *world) waiting(t *testing.T) (h hoard) {
 	t.Helper()
 	h.holder, h.waiter = w.Tenants[0], w.Tenants[1]
@@ -24,7 +25,8 @@ func (w *world) waiting(t *testing.T) (h hoard) {
 	return h
 }
 
-// keeps tells whether an address that was freed is kept for who had it.
+// checkReserved returns an error unless the address is still Releasing and the waiting Service is
+// pending.
 func (w *world) keeps(ctx context.Context, h hoard) error {
 	if got, err := h.waiter.ServiceAddress(ctx, "scarce"); err == nil {
 		return fmt.Errorf("%s got %s", h.waiter.Name(), got)
@@ -32,37 +34,38 @@ func (w *world) keeps(ctx context.Context, h hoard) error {
 	return w.IsReleasing(ctx, h.holder, h.address)
 }
 
-// passedOn waits until the waiter has the address, and ends it.
+// waitForReallocation waits until the waiting Service gets the address, and checks that it
+// responds.
 func (w *world) passedOn(t *testing.T, h hoard, fronts ...front) {
 	t.Helper()
 	if got := awaitAddress(t, h.waiter, "scarce"); got != h.address {
-		t.Fatalf("%s got %s, not %s", h.waiter.Name(), got, h.address)
+		t.Fatalf("%s got address %s, want %s", h.waiter.Name(), got, h.address)
 	}
 	kubetest.Must(t, answers(t.Context(), h.waiter, h.address, fronts...))
 }
 
-// whileSilent: a proxy was made silent. What leaves is not gone before it has said so: a member that drains, an address whose
-// Service is deleted. A Service that comes is published without it.
+// checkWhileUnreachable checks that an unreachable proxy blocks target drains and address releases,
+// but not new Services.
 func (w *world) whileSilent(t *testing.T, h hoard, node, proxy string, others ...front) {
 	t.Helper()
 	annotateNode(t, h.holder, node, clusterv1.DisabledAnnotation, "")
 	giveUp(t, h.holder, "scarce")
 	waits := fleet.WaitsFor(proxy)
 	w.awaitState(t, h.holder, node, "draining", waits)
-	poll.Eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
-	throughout(t, silence, "nothing is removed and nothing released while "+proxy+" is silent", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "phase Releasing on Address "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
+	throughout(t, silence, "the drain and the release wait for "+proxy, func(ctx context.Context) error {
 		if err := w.IsMember(ctx, h.holder, node, "draining", waits); err != nil {
 			return err
 		}
 		return w.keeps(ctx, h)
 	})
-	poll.Eventually(t, soon, "pool scarce to name "+proxy, func(ctx context.Context) error { return w.IsBlocked(ctx, "scarce", proxy) })
+	poll.Eventually(t, soon, "the AddressPool to report a release blocked by "+proxy, func(ctx context.Context) error { return w.IsBlocked(ctx, "scarce", proxy) })
 	makeService(t, h.waiter, "meanwhile", "")
 	awaitAnswers(t, h.waiter, awaitAddress(t, h.waiter, "meanwhile"), others...)
 	kubetest.Must(t, w.keeps(t.Context(), h))
 }
 
-// tidy takes back what whileSilent and passedOn leave.
+// cleanUpContention undoes the changes of contendForAddress and checkWhileUnreachable.
 func (w *world) tidy(t *testing.T, h hoard, node string) {
 	t.Helper()
 	deleteService(t, h.waiter, "meanwhile")
@@ -71,7 +74,7 @@ func (w *world) tidy(t *testing.T, h hoard, node string) {
 	w.awaitFree(t, h)
 }
 
-// awaitFree deletes both Services, and waits until nobody has the address.
+// releaseAddress deletes both Services and waits until the Address is deleted.
 func (w *world) awaitFree(t *testing.T, h hoard) {
 	t.Helper()
 	deleteService(t, h.holder, "scarce")
@@ -79,12 +82,13 @@ func (w *world) awaitFree(t *testing.T, h hoard) {
 	poll.Eventually(t, soon, h.address.String()+" to be free", func(ctx context.Context) error { return gone(w.Ledger(ctx, h.address)) })
 }
 
-// stoppedProxy: SIGSTOP. Its kernel carries the traffic on. A person fences it: then all that waited goes on without it, and
-// once it runs again it serves nothing until the fence is taken away.
+// stoppedProxy pauses a proxy with SIGSTOP while its kernel keeps forwarding. Fencing the proxy
+// must unblock drains and releases. After it resumes, it must serve nothing until the fence is
+// removed.
 func stoppedProxy(t *testing.T, w *world) {
 	stopped, running := w.Proxies[1], front(w.Proxies[0])
 	h, node := w.waiting(t), w.Tenants[0].Nodes()[1].Name
-	// No connection is held to the first tenant: a member with an open one is not gone.
+	// Keep no connections open to the first tenant, because they would block the drain.
 	w.window(t, w.all(), [2]int{0, held}, func() {
 		kubetest.Must(t, stopped.Process.Pause())
 		w.whileSilent(t, h, node, stopped.Name, running)
@@ -104,7 +108,7 @@ func stoppedProxy(t *testing.T, w *world) {
 	w.tidy(t, h, node)
 }
 
-// hoard is an address that one tenant has, and another one waits for.
+// contention describes an address that one tenant holds and another is waiting for.
 type hoard struct {
 	holder, waiter *fleet.Tenant
 	address        netip.Addr

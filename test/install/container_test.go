@@ -23,27 +23,27 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// program is a container that runs here.
+// localContainer is a container that runs as a local process.
 type program struct {
 	name      string
 	container corev1.Container
-	at        netip.Addr // in place of the Pod's address
+	at        netip.Addr // Replaces the Pod IP.
 	log       string
 }
 
-// runContainer starts the one container of a Pod: its arguments, with replacements (old, new, …) of what only a Pod has, and
-// an environment. It has an address of this machine as its own.
+// runContainer runs a Pod's only container as a local process that listens on at. replace holds
+// old, new pairs to substitute in the arguments.
 func runContainer(t *testing.T, name string, p corev1.PodTemplateSpec, at netip.Addr, env []string, replace ...string) *program {
 	t.Helper()
 	if len(p.Spec.Containers) != 1 {
-		t.Fatalf("%s has %d containers", name, len(p.Spec.Containers))
+		t.Fatalf("%s has %d containers, want 1", name, len(p.Spec.Containers))
 	}
 	c := p.Spec.Containers[0]
 	arguments := make([]string, len(c.Args))
 	for i, a := range c.Args {
 		a = strings.NewReplacer(append(replace, "address=:", "address="+at.String()+":")...).Replace(a)
 		if strings.Contains(a, "$(") {
-			t.Fatalf("%s: nothing replaces %s", name, a)
+			t.Fatalf("%s: unresolved variable in %s", name, a)
 		}
 		arguments[i] = a
 	}
@@ -52,12 +52,12 @@ func runContainer(t *testing.T, name string, p corev1.PodTemplateSpec, at netip.
 	return &program{name: name, container: c, at: at, log: log}
 }
 
-// probe checks that what the kubelet would ask is answered, and that all ports that are named are open.
+// probe checks that the liveness and readiness probes succeed and all container ports are open.
 func (p *program) probe(t *testing.T) {
 	t.Helper()
 	for what, probe := range map[string]*corev1.Probe{"alive": p.container.LivenessProbe, "ready": p.container.ReadinessProbe} {
 		if probe == nil || probe.HTTPGet == nil {
-			t.Fatalf("%s: nothing tells whether it is %s", p.name, what)
+			t.Fatalf("%s has no HTTP probe to check that it is %s", p.name, what)
 		}
 		get := probe.HTTPGet
 		url := fmt.Sprintf("%s://%s%s", strings.ToLower(string(get.Scheme)), netip.AddrPortFrom(p.at, p.port(t, get.Port)), get.Path)
@@ -67,7 +67,7 @@ func (p *program) probe(t *testing.T) {
 		poll.Eventually(t, soon, p.name+" to be "+what, func(ctx context.Context) error {
 			code, body, err := ask(ctx, url, "")
 			if err == nil && code != http.StatusOK {
-				err = fmt.Errorf("%s answers %d: %s", url, code, body)
+				err = fmt.Errorf("%s returned status %d: %s", url, code, body)
 			}
 			return err
 		})
@@ -92,11 +92,12 @@ func (p *program) port(t *testing.T, port intstr.IntOrString) uint16 {
 			return uint16(named.ContainerPort)
 		}
 	}
-	t.Fatalf("%s: no port is called %q", p.name, port.StrVal)
+	t.Fatalf("%s has no port named %q", p.name, port.StrVal)
 	return 0
 }
 
-// metrics is what it shows to a reader; it must not to others.
+// metrics scrapes the container with the reader token. It also checks that anonymous and
+// unauthorized requests are rejected.
 func (p *program) metrics(t *testing.T, reader, stranger string) []byte {
 	t.Helper()
 	port := ""
@@ -108,29 +109,29 @@ func (p *program) metrics(t *testing.T, reader, stranger string) []byte {
 	url := "https://" + net.JoinHostPort(p.at.String(), port) + "/metrics"
 	for token, want := range map[string]int{"": http.StatusUnauthorized, stranger: http.StatusForbidden} {
 		if code, body, err := ask(t.Context(), url, token); err != nil || code != want || bytes.Contains(body, []byte("fairlead_")) {
-			t.Errorf("%s shows its metrics to others: %d, want %d (%v)", p.name, code, want, err)
+			t.Errorf("unauthorized scrape of %s: got status %d, want %d and no metrics (error: %v)", p.name, code, want, err)
 		}
 	}
 	code, body, err := ask(t.Context(), url, reader)
 	if err != nil || code != http.StatusOK {
-		t.Fatalf("%s doesn't show its metrics: %d %s %v", p.name, code, body, err)
+		t.Fatalf("scraping %s: status %d, body %s, error %v", p.name, code, body, err)
 	}
 	return body
 }
 
-// unhindered checks that it lacked no right.
+// checkNoRBACErrors fails the test if the container logged an authorization error.
 func (p *program) unhindered(t *testing.T) {
 	t.Helper()
 	said, err := os.ReadFile(p.log)
 	kubetest.Must(t, err)
 	for line := range strings.Lines(string(said)) {
-		if strings.Contains(line, "forbidden") || strings.Contains(line, "cannot ") {
-			t.Errorf("%s lacks a right: %s", p.name, line)
+		if strings.Contains(line, "forbidden") || strings.Contains(line, `" cannot `) { // User "x" cannot list ...
+			t.Errorf("%s lacks an RBAC permission: %s", p.name, line)
 		}
 	}
 }
 
-// ask asks as somebody with a token; a certificate that nobody knows is believed.
+// httpGet sends a GET request with an optional bearer token. It skips certificate verification.
 func ask(ctx context.Context, url, token string) (code int, body []byte, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -149,7 +150,7 @@ func ask(ctx context.Context, url, token string) (code int, body []byte, err err
 	return res.StatusCode, body, err
 }
 
-// token is that of a kubeconfig.
+// token returns the bearer token in a kubeconfig file.
 func token(t *testing.T, kubeconfig string) string {
 	t.Helper()
 	return kubetest.Config(t, kubeconfig).BearerToken

@@ -17,7 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// leave sees edge-2 say goodbye: once while no process of it runs and an address waits for it, once while it serves.
+// testDecommission decommissions a proxy twice: while it is stopped and blocks an address release,
+// and while it is serving.
 func (s *site) leave() {
 	s.t.Helper()
 	ctx, p := s.t.Context(), s.Proxies[1]
@@ -26,7 +27,7 @@ func (s *site) leave() {
 	a := s.mustServe(ctx, name)
 	kubetest.Must(s.t, p.Stop(ctx))
 	kubetest.Must(s.t, s.remove(ctx, name))
-	kubetest.Must(s.t, s.poll(ctx, s.Proxies[0].Name+" to say that the address is gone", func(ctx context.Context) error {
+	kubetest.Must(s.t, s.poll(ctx, s.Proxies[0].Name+" to confirm the address release", func(ctx context.Context) error {
 		line, reports := &v1alpha1.Address{}, &v1alpha1.ProxyReportList{}
 		if err := s.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, line); err != nil {
 			return err
@@ -41,27 +42,27 @@ func (s *site) leave() {
 				return nil
 			}
 		}
-		return fmt.Errorf("%d reports; it is %s", len(reports.Items), line.Spec.Phase)
+		return fmt.Errorf("no confirmation in %d ProxyReports; the Address has phase %s", len(reports.Items), line.Spec.Phase)
 	}))
 	began := time.Now()
 	kubetest.Must(s.t, s.goodbye(ctx, p, time.Second))
 	kubetest.Must(s.t, s.hasLeft(ctx, p))
 	left := time.Now()
 	kubetest.Must(s.t, s.freed(ctx, a))
-	s.t.Logf("%s left within %s, and the address that waited for it was free %s after", p.Name, left.Sub(began).Round(time.Millisecond), time.Since(left).Round(time.Millisecond))
+	s.t.Logf("decommissioning %s took %s; the address was released %s later", p.Name, left.Sub(began).Round(time.Millisecond), time.Since(left).Round(time.Millisecond))
 
-	// Started again it registers anew, and serves.
+	// After a restart, the proxy registers again and serves traffic.
 	o, err := s.proxy(ctx, p)
 	kubetest.Must(s.t, err)
 	kubetest.Must(s.t, p.Start())
 	kubetest.Must(s.t, s.next(ctx, p, o.Status.Boot))
-	kubetest.Must(s.t, s.poll(ctx, "an answer through "+p.Name, func(ctx context.Context) error {
+	kubetest.Must(s.t, s.poll(ctx, "a response through "+p.Name, func(ctx context.Context) error {
 		way := p.Way(s.web, webPort)
 		_, err := way.Ask(ctx, "/")
 		return err
 	}))
 
-	// It leaves while it serves. What is open runs on for as long as was said.
+	// Decommission the running proxy. Open connections may drain until the timeout.
 	way := p.Way(s.web, webPort)
 	dial := way.Dial
 	if dial == nil {
@@ -76,7 +77,7 @@ func (s *site) leave() {
 	const timeout = 3 * time.Second
 	kubetest.Must(s.t, s.goodbye(ctx, p, timeout))
 	if took := time.Since(began); took < timeout {
-		s.t.Errorf("%s left after %s, though a connection was open and had %s", p.Name, took, timeout)
+		s.t.Errorf("%s was decommissioned after %s despite an open connection, want at least %s", p.Name, took, timeout)
 	}
 	kubetest.Must(s.t, process.Wait(ctx))
 	kubetest.Must(s.t, s.hasLeft(ctx, p))
@@ -84,12 +85,12 @@ func (s *site) leave() {
 	if _, err := open.Write([]byte("GET / HTTP/1.1\r\nHost: web\r\n\r\n")); err == nil {
 		_, err = open.Read(make([]byte, 1))
 		if err == nil {
-			s.t.Errorf("a connection is answered that was open when %s left", p.Name)
+			s.t.Errorf("a connection still works after %s was decommissioned", p.Name)
 		}
 	}
 }
 
-// goodbye runs `fairlead proxy leave` on the proxy's host.
+// decommission runs `fairlead proxy decommission` on the proxy's host.
 func (s *site) goodbye(ctx context.Context, p *fleet.Proxy, timeout time.Duration) error {
 	args := []string{"proxy", "leave", "--timeout=" + timeout.String()}
 	for _, flag := range p.Process.Command().Args {
@@ -99,10 +100,10 @@ func (s *site) goodbye(ctx context.Context, p *fleet.Proxy, timeout time.Duratio
 			}
 		}
 	}
-	return s.run(ctx, p, "leave", args...)
+	return s.run(ctx, p, "decommission", args...)
 }
 
-// run runs a command of this version on a proxy's host, and waits for its end.
+// run runs the new binary on a proxy's host and waits for it to exit.
 func (s *site) run(ctx context.Context, p *fleet.Proxy, name string, args ...string) error {
 	c := testkit.Command{Name: name, Path: s.now, Args: args, Host: p.Process.Command().Host, Log: filepath.Join(s.Dir, name+".log")}
 	process, err := testkit.StartProcess(c)
@@ -114,7 +115,7 @@ func (s *site) run(ctx context.Context, p *fleet.Proxy, name string, args ...str
 	return process.Wait(ctx)
 }
 
-// hasLeft: the hub knows, and nothing is served.
+// checkDecommissioned returns an error unless the proxy is Decommissioned and refuses connections.
 func (s *site) hasLeft(ctx context.Context, p *fleet.Proxy) error {
 	o, err := s.proxy(ctx, p)
 	if err != nil {

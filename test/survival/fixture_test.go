@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	// rate is the requests a second that each Service gets in a window, at least.
+	// rate is the minimum number of requests per second to each Service during a measurement.
 	rate = 200
-	// held is the number of open connections to each Service that must stay.
+	// heldConns is the number of long-lived connections to each Service.
 	held = 50
-	// soon bounds what should take a moment; it is never a claim.
+	// waitTimeout is a generous limit for polling, not a latency requirement.
 	soon = time.Minute
 	look = 50 * time.Millisecond
-	// silence is how long a proxy must be silent until it counts as such, and a moment.
+	// unreachableAfter is slightly longer than the manager takes to consider a proxy unreachable.
 	silence = 35 * time.Second
-	// noticed is when a member that answers nothing is out: two checks 2 s apart, each with 1 s to answer, after up to 2 s,
-	// and jitter.
+	// hangDetectionTime covers two health checks 2 s apart with a 1 s timeout each, up to 2 s before
+	// the first check, and jitter.
 	noticed = 8 * time.Second
 )
 
-// scaled is how long something lasts here, and in full.
+// scaled returns full if FAIRLEAD_SURVIVAL=full, and short otherwise.
 func scaled(short, full time.Duration) time.Duration {
 	if os.Getenv("FAIRLEAD_SURVIVAL") == "full" {
 		return full
@@ -38,30 +38,31 @@ func scaled(short, full time.Duration) time.Duration {
 	return short
 }
 
-// world is a fleet whose tenants each serve a Service web.
+// fixture is a fleet in which each tenant has a Service named web.
 type world struct {
 	*fleet.Fleet
 	self string
-	// web holds each tenant's address of the Service web, in the order of the tenants; the zero value of one that is gone.
+	// web holds the address of each tenant's web Service, or the zero value if the tenant was
+	// deleted.
 	web []netip.Addr
-	// busy says that a window proved nothing, because this machine was too busy for it.
+	// inconclusive is set if the machine was too busy to reach the required request rate.
 	busy bool
 }
 
-// tries is how often a failure is tried until all its windows prove something.
+// maxAttempts limits how often a scenario runs if its measurements are inconclusive.
 const tries = 3
 
-// scenario is one failure.
+// scenario injects one kind of fault.
 type scenario struct {
 	name string
 	run  func(*testing.T, *world)
-	// kills says that programs of the fleet die of it.
+	// expectsCrashes is true if the scenario kills processes of the fleet.
 	kills bool
-	// once says that it can't be tried again.
+	// once is true if the scenario cannot be repeated on the same fleet.
 	once bool
 }
 
-// survive runs scenarios on one fleet, one after the other, up to the first that fails.
+// runScenarios runs scenarios in order on one fleet and stops at the first failure.
 func survive(t *testing.T, options fleet.Options, scenarios []scenario) {
 	w := startWorld(t, options)
 	for _, s := range scenarios {
@@ -71,14 +72,14 @@ func survive(t *testing.T, options fleet.Options, scenarios []scenario) {
 			held := t.Run(s.name, func(t *testing.T) {
 				s.run(t, w)
 				if deaths := w.TakeDeaths(); !s.kills && len(deaths) > 0 {
-					t.Errorf("died: %s", strings.Join(deaths, "; "))
+					t.Errorf("unexpected crashes: %s", strings.Join(deaths, "; "))
 				}
 			})
 			if !held {
-				t.Fatalf("%s did not hold; what comes after it proves nothing", s.name)
+				t.Fatalf("%s failed; not running the remaining scenarios, which share its fleet", s.name)
 			}
 			if w.busy && (s.once || try == tries) {
-				t.Fatalf("%s proves nothing: this machine is too busy", s.name)
+				t.Fatalf("%s is inconclusive: the machine is too busy to reach the request rate", s.name)
 			}
 		}
 	}
@@ -93,12 +94,12 @@ func startWorld(t *testing.T, o fleet.Options) *world {
 	return w
 }
 
-// front is a proxy that clients ask.
+// entryPoint is a proxy that clients can send requests through.
 type front interface {
 	Way(a netip.Addr, port uint16) traffic.Way
 }
 
-// all are the fleet's own proxies, and more.
+// allProxies returns the fleet's proxies followed by more.
 func (w *world) all(more ...front) []front {
 	fronts := []front{}
 	for _, p := range w.Proxies {
@@ -107,12 +108,12 @@ func (w *world) all(more ...front) []front {
 	return append(fronts, more...)
 }
 
-// services are what a window measures: each tenant's Service web, with that many connections held open to it.
+// services returns the traffic to generate, with held[i] long-lived connections to tenant i.
 func (w *world) services(fronts []front, held [2]int) []traffic.Service {
 	services := []traffic.Service{}
 	for i, t := range w.Tenants {
 		if !w.web[i].IsValid() {
-			continue // it is gone
+			continue // The tenant was deleted.
 		}
 		ways := []traffic.Way{}
 		for _, p := range fronts {
@@ -123,7 +124,7 @@ func (w *world) services(fronts []front, held [2]int) []traffic.Service {
 	return services
 }
 
-// measure judges the traffic of both tenants around an event.
+// measure sends traffic to both tenants while event runs, and returns a report for each.
 func (w *world) measure(t *testing.T, fronts []front, held [2]int, event func()) []traffic.Report {
 	t.Helper()
 	return measureServices(t, w.services(fronts, held), event)
@@ -149,7 +150,7 @@ func measureServices(t *testing.T, services []traffic.Service, event func()) []t
 	return reports
 }
 
-// window is measure where nothing may fail.
+// expectNoDisruption runs event and fails the test if any request or connection fails.
 func (w *world) window(t *testing.T, fronts []front, held [2]int, event func()) {
 	t.Helper()
 	reports := w.measure(t, fronts, held, event)
@@ -158,7 +159,8 @@ func (w *world) window(t *testing.T, fronts []front, held [2]int, event func()) 
 	}
 }
 
-// proves tells whether a report proves anything.
+// isConclusive reports whether the required request rate was reached. If not, it marks the scenario
+// as inconclusive.
 func (w *world) proves(t *testing.T, r *traffic.Report) bool {
 	t.Helper()
 	why := r.Busy()
@@ -169,7 +171,6 @@ func (w *world) proves(t *testing.T, r *traffic.Report) bool {
 	return why == ""
 }
 
-// nothingFailed judges a report in which nothing may fail.
 func (w *world) nothingFailed(t *testing.T, r *traffic.Report) {
 	t.Helper()
 	if !w.proves(t, r) {
@@ -180,7 +181,7 @@ func (w *world) nothingFailed(t *testing.T, r *traffic.Report) {
 	}
 }
 
-// onlyBetween judges a report in which requests may fail between two moments, and some must.
+// checkOutage checks that some requests failed, and only between from and to.
 func (w *world) onlyBetween(t *testing.T, r *traffic.Report, from, to time.Time) {
 	t.Helper()
 	if !w.proves(t, r) {
@@ -191,14 +192,14 @@ func (w *world) onlyBetween(t *testing.T, r *traffic.Report, from, to time.Time)
 	}
 }
 
-// throughout looks again and again, for that long, that a condition holds.
+// consistently polls f for the given duration and fails the test on the first error.
 func throughout(t *testing.T, long time.Duration, what string, f func(context.Context) error) {
 	t.Helper()
 	ticker := time.NewTicker(look)
 	defer ticker.Stop()
 	for began := time.Now(); time.Since(began) < long; {
 		if err := f(t.Context()); err != nil {
-			t.Fatalf("%s: not any more after %s: %s", what, time.Since(began).Round(time.Millisecond), err)
+			t.Fatalf("expected that %s, but the check failed after %s: %s", what, time.Since(began).Round(time.Millisecond), err)
 		}
 		select {
 		case <-ticker.C:
@@ -208,7 +209,7 @@ func throughout(t *testing.T, long time.Duration, what string, f func(context.Co
 	}
 }
 
-// pause lets time pass in which what was done has its effect, or has none.
+// pause sleeps for d. It fails the test if the test's context is canceled.
 func pause(t *testing.T, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)

@@ -20,9 +20,9 @@ import (
 
 const excluded = "node.kubernetes.io/exclude-from-external-load-balancers"
 
-// returnedProxy: kill -9. While it is dead a member goes and a Service gives its address up, which waits for the proxy. It comes back with
-// its file of before, and without the hub: it serves all that it served, and nobody else has the address yet. Once it reaches
-// the hub it lets go of both, and the address goes on.
+// staleCheckpoint kills a proxy, removes a target and releases an address. The proxy restarts
+// without access to the hub and serves its stale checkpoint, so the address must not be
+// reallocated. Once the proxy reconnects, it must drop both, which completes the release.
 func returnedProxy(t *testing.T, w *world) {
 	x := w.newExtra(t, "edge-4", 85)
 	w.awaitProxy(t, x.name, "Serving")
@@ -34,28 +34,28 @@ func returnedProxy(t *testing.T, w *world) {
 	labelNode(t, h.holder, node, excluded, "")
 	giveUp(t, h.holder, "scarce")
 	w.awaitNoTarget(t, h.holder, node)
-	poll.Eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
+	poll.Eventually(t, soon, "phase Releasing on Address "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
 	awaitRefusal(t, h.address, w.all()...)
 
 	x.Cut()
 	kubetest.Must(t, x.process.Start())
 	w.awaitWeb(t, x)
 	w.window(t, w.all(x), [2]int{0, held}, func() {
-		throughout(t, 5*time.Second, "it serves from its file, and the address is kept", func(ctx context.Context) error {
+		throughout(t, 5*time.Second, "the proxy serves its checkpoint and the address stays reserved", func(ctx context.Context) error {
 			if err := answers(ctx, h.holder, h.address, x); err != nil {
 				return err
 			}
 			return w.keeps(ctx, h)
 		})
 		if n := w.connects(t, x, h.holder, node); n == 0 {
-			t.Errorf("it sent nothing to %s, which its file has: the claim could not fail", node)
+			t.Errorf("the proxy made no connections to %s, which is in its checkpoint", node)
 		}
 		x.Mend()
 		w.passedOn(t, h, w.all(x)...)
 		before := w.connects(t, x, h.holder, node)
 		pause(t, 3*time.Second)
 		if n := w.connects(t, x, h.holder, node) - before; n != 0 {
-			t.Errorf("it sent %.0f connections to %s after the hub said that it is no target", n, node)
+			t.Errorf("the proxy made %.0f connections to the removed target %s", n, node)
 		}
 	})
 	labelNode(t, h.holder, node, excluded, nil)
@@ -63,7 +63,7 @@ func returnedProxy(t *testing.T, w *world) {
 	w.awaitState(t, h.holder, node, "", "")
 }
 
-// connects is how many connections a proxy tried to a tenant's node.
+// connectAttempts returns how many connections a proxy has attempted to a node.
 func (w *world) connects(t *testing.T, x *extra, tenant *fleet.Tenant, node string) float64 {
 	t.Helper()
 	n, err := x.metrics.Connects(t.Context(), tenant.Name(), node)
@@ -71,9 +71,9 @@ func (w *world) connects(t *testing.T, x *extra, tenant *fleet.Tenant, node stri
 	return n
 }
 
-// fencedProxy: a proxy is dead, and a person fences it, so that its address goes to another tenant. Later the host comes back
-// with the file of before: not one request to the address is answered by who had it, neither before nor after the fence is taken
-// away. That can't be done sooner than the proxy has read it.
+// fencedProxy fences a dead proxy so that an address can move to another tenant. When the proxy
+// restarts with its stale checkpoint, no request may reach the previous tenant, even after the
+// fence is removed. Removing the fence must fail until the proxy has acknowledged it.
 func fencedProxy(t *testing.T, w *world) {
 	x := w.newExtra(t, "edge-5", 86)
 	w.awaitProxy(t, x.name, "Serving")
@@ -84,26 +84,26 @@ func fencedProxy(t *testing.T, w *world) {
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		kubetest.Must(t, x.process.Kill())
 		giveUp(t, h.holder, "scarce")
-		poll.Eventually(t, soon, "the ledger to release "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
-		throughout(t, 3*time.Second, "the address is kept", func(ctx context.Context) error { return w.keeps(ctx, h) })
+		poll.Eventually(t, soon, "phase Releasing on Address "+h.address.String(), func(ctx context.Context) error { return w.IsReleasing(ctx, h.holder, h.address) })
+		throughout(t, 3*time.Second, "the address stays reserved", func(ctx context.Context) error { return w.keeps(ctx, h) })
 		w.fence(t, x.name, "its host is gone")
 		w.passedOn(t, h, w.all()...)
 	})
 	if err := w.tryFence(t, x.name, ""); !apierrors.IsInvalid(err) {
-		t.Errorf("a fence that the proxy hasn't read is taken away: %v", err)
+		t.Errorf("removing an unacknowledged fence: got %v, want Invalid", err)
 	}
 	kubetest.Must(t, x.process.Start())
 	way, served := x.Way(h.address, webPort), 0
-	poll.Eventually(t, soon, "the proxy to say that it is fenced", func(ctx context.Context) error {
+	poll.Eventually(t, soon, "the proxy to report that it is fenced", func(ctx context.Context) error {
 		if answer, err := way.Ask(ctx, "/"); err == nil {
-			t.Fatalf("a fenced proxy serves: %s answers", answer.Cluster)
+			t.Fatalf("the fenced proxy forwarded a request to %s", answer.Cluster)
 		}
 		p := &v1alpha1.Proxy{}
 		if err := w.Hub.API.Get(ctx, client.ObjectKey{Name: x.name}, p); err != nil {
 			return err
 		}
 		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Reason != "Fenced" {
-			return fmt.Errorf("it says %+v", c)
+			return fmt.Errorf("unexpected condition %+v", c)
 		}
 		return nil
 	})
@@ -112,7 +112,7 @@ func fencedProxy(t *testing.T, w *world) {
 		answer, err := way.Ask(t.Context(), "/")
 		switch {
 		case err == nil && answer.Cluster != h.waiter.Name():
-			t.Fatalf("%s was answered by %s, which gave it up", h.address, answer.Cluster)
+			t.Fatalf("a request to %s reached the previous holder %s", h.address, answer.Cluster)
 		case err == nil:
 			served++
 		case traffic.KindOf(err) != traffic.FailureRefused:
@@ -122,13 +122,13 @@ func fencedProxy(t *testing.T, w *world) {
 		}
 	}
 	if served == 0 {
-		t.Error("nothing was answered: the claim could not fail")
+		t.Error("no request succeeded after the fence was removed")
 	}
 	w.awaitFree(t, h)
 }
 
-// sameName: two processes run under one name, each with a state directory of its own. Both serve, nobody else is touched, and
-// the hub says what is wrong.
+// duplicateName runs two proxies with the same name and separate state directories. Both must serve
+// traffic, and the Proxy must report the conflict.
 func sameName(t *testing.T, w *world) {
 	x := w.newExtra(t, "edge-6", 87)
 	w.awaitProxy(t, x.name, "Serving")

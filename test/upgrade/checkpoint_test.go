@@ -15,7 +15,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-// files sees each version serve, while the hub is away, what the other's last-good file says.
+// testCheckpoints checks that each version can serve from the other's checkpoint while the hub is
+// down.
 func (s *site) files(ctx context.Context) {
 	s.t.Helper()
 	p, way := s.Proxies[1], s.Proxies[1].Way(s.web, webPort)
@@ -27,20 +28,21 @@ func (s *site) files(ctx context.Context) {
 		kubetest.Must(s.t, s.refuses(ctx, p, s.web))
 		kubetest.Must(s.t, p.Replace(ctx, binary))
 		began := time.Now()
-		kubetest.Must(s.t, s.poll(ctx, "an answer while the hub is away", func(ctx context.Context) error {
+		kubetest.Must(s.t, s.poll(ctx, "a response while the hub is down", func(ctx context.Context) error {
 			_, err := way.Ask(ctx, "/")
 			return err
 		}))
-		s.t.Logf("version %s serves what the other filed, %s after its start", s.word(binary), time.Since(began).Round(time.Millisecond))
+		s.t.Logf("the %s version served the other version's checkpoint %s after starting", s.word(binary), time.Since(began).Round(time.Millisecond))
 		kubetest.Must(s.t, s.Hub.StartAPIServer(ctx))
 		kubetest.Must(s.t, s.next(ctx, p, o.Status.Boot))
 		kubetest.Must(s.t, s.filed(ctx, p, o.Status.Boot))
 	}
 }
 
-// filed waits until the last-good file is of a process after that boot.
+// waitForCheckpoint waits until a process with a different instance ID has rewritten the
+// checkpoint.
 func (s *site) filed(ctx context.Context, p *fleet.Proxy, boot string) error {
-	return s.poll(ctx, "the file of "+p.Name+" to be written anew", func(context.Context) error {
+	return s.poll(ctx, "the checkpoint of "+p.Name+" to be rewritten", func(context.Context) error {
 		f, err := os.Open(filepath.Join(s.Dir, p.Name, p.Name+".last-good"))
 		if err != nil {
 			return err
@@ -48,7 +50,7 @@ func (s *site) filed(ctx context.Context, p *fleet.Proxy, boot string) error {
 		defer f.Close()
 		head, err := bufio.NewReader(f).ReadString('\n')
 		if err == nil && strings.Contains(head, boot) {
-			err = fmt.Errorf("it is of boot %s still", boot)
+			err = fmt.Errorf("the checkpoint still has instance ID %s", boot)
 		}
 		return err
 	})

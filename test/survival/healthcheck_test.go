@@ -19,11 +19,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// byPort bounds the time until nodes are checked at their ports: three rounds of questions over 20 s, and whatever comes before.
+// tcpFallbackTimeout bounds the wait for the agent to switch to TCP health checks. The agent first
+// probes the nodes three times over 20 s.
 const byPort = time.Minute
 
-// nodesWithoutKubeProxy: a tenant's nodes are others now, at whose health port nobody listens, as without kube-proxy. All fail their
-// check, and are used all the same, until the agent has them checked at the Service's port. Then one's port closes: it is left out.
+// nodesWithoutKubeProxy replaces a tenant's nodes with nodes that have no kube-proxy health port.
+// The proxies must fail open until the agent switches to TCP checks on the node port. After that, a
+// node whose port closes must become unhealthy.
 func nodesWithoutKubeProxy(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	web := &v1.Service{}
@@ -52,10 +54,10 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 		for _, n := range others {
 			labelNode(t, tenant, n.Name, v1.LabelNodeExcludeBalancers, "true")
 		}
-		poll.Eventually(t, byPort, "the nodes of "+tenant.Name()+" to be checked at their ports", func(ctx context.Context) error {
+		poll.Eventually(t, byPort, "the nodes of "+tenant.Name()+" to use TCP health checks", func(ctx context.Context) error {
 			g, err := w.NodesGroup(ctx, tenant)
 			if err == nil && (g.CheckedByPort() == "" || len(g.Spec.Targets) != len(names)) {
-				err = fmt.Errorf("%d, checked by %+v", len(g.Spec.Targets), g.Spec.HealthCheck)
+				err = fmt.Errorf("got %d targets with health check %+v", len(g.Spec.Targets), g.Spec.HealthCheck)
 			}
 			return err
 		})
@@ -70,7 +72,7 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 		m, err := w.Member(t.Context(), tenant, names[1])
 		kubetest.Must(t, err)
 		if by := fmt.Sprintf("TCP:%d", ports[1].Port()); !strings.Contains(m.Message, by) {
-			t.Errorf("it is found so otherwise than by %s: %s", by, m.Message)
+			t.Errorf("the target's message does not mention health check %s: %s", by, m.Message)
 		}
 		w.awaitState(t, tenant, names[0], "", "")
 	})
@@ -88,7 +90,7 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 	})
 }
 
-// registerNode gives a tenant a Node that nobody runs Pods on.
+// registerNode creates an unschedulable Node in a tenant cluster.
 func registerNode(t *testing.T, tenant *fleet.Tenant, name string, address netip.Addr) {
 	t.Helper()
 	kubetest.Must(t, tenant.API.Create(t.Context(), &v1.Node{

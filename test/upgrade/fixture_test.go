@@ -25,17 +25,17 @@ import (
 const (
 	namespace = "default"
 	webPort   = 8080
-	// soon bounds what may take a fresh leader's half minute; it is no claim.
+	// waitTimeout allows for a leader election, which can take 30 s.
 	soon = 90 * time.Second
 	look = 50 * time.Millisecond
-	// rate and held are what is judged all the while: requests a second, and connections that stay open.
+	// rate and heldConns are the requests per second and the number of long-lived connections.
 	rate = 300
 	held = 500
-	// fewest requests prove anything.
+	// minRequests is the number of requests needed for a meaningful result.
 	fewest = 10_000
 )
 
-// site is a fleet of one tenant whose Service web is served.
+// fixture is a fleet with one tenant, which has a Service named web.
 type site struct {
 	*fleet.Fleet
 	t           *testing.T
@@ -45,9 +45,9 @@ type site struct {
 	commit      string
 	before, now string
 	services    int
-	// ports says that the version before knows pools by port and of hosts; open, that there are some.
-	ports, open bool
-	// busy is why what was judged of those proves nothing, though nothing failed.
+	// hasPortPools is true while the port pools exist.
+	open bool
+	// inconclusive explains why traffic to the port pools missed the required rate, or is empty.
 	busy string
 }
 
@@ -62,9 +62,6 @@ func start(t *testing.T, dataplane string) *site {
 	s.Fleet = f
 	s.tenant = f.Tenants[0]
 	kubetest.Must(s.t, s.installBefore(t.Context()))
-	var err error
-	s.ports, err = s.knowsPorts()
-	kubetest.Must(s.t, err)
 	objects, err := f.Network.Example("web.yaml")
 	kubetest.Must(t, err)
 	kubetest.Must(t, s.tenant.Apply(t.Context(), objects...))
@@ -72,14 +69,13 @@ func start(t *testing.T, dataplane string) *site {
 	return s
 }
 
-// poll waits for something.
 func (s *site) poll(ctx context.Context, what string, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, soon)
 	defer cancel()
 	return poll.Until(ctx, look, what, f)
 }
 
-// serve waits until a Service has an address, and that answers through each proxy.
+// waitForService waits until a Service has an address that responds through each proxy.
 func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error) {
 	err = s.poll(ctx, "Service "+name+" to get an address", func(ctx context.Context) error {
 		a, err = s.tenant.ServiceAddress(ctx, name)
@@ -88,7 +84,7 @@ func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error)
 	if err != nil {
 		return a, err
 	}
-	return a, s.poll(ctx, name+" to answer through each proxy", func(ctx context.Context) error {
+	return a, s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
 		for _, p := range s.Proxies {
 			way := p.Way(a, webPort)
 			if _, err := way.Ask(ctx, "/"); err != nil {
@@ -106,14 +102,14 @@ func (s *site) mustServe(ctx context.Context, name string) netip.Addr {
 	return a
 }
 
-// create makes one more Service over web's Pods.
+// createService creates another Service that selects the web Pods.
 func (s *site) create(ctx context.Context) (name string, err error) {
 	s.services++
 	name = fmt.Sprintf("more-%d", s.services)
 	return name, s.tenant.Apply(ctx, serviceOf(name, "", webPort))
 }
 
-// serviceOf is a Service over web's Pods, of a class or of the default one.
+// serviceOf returns a Service that selects the web Pods. An empty class means the default class.
 func serviceOf(name, class string, port uint16) *unstructured.Unstructured {
 	spec := map[string]any{
 		"type":     "LoadBalancer",
@@ -132,7 +128,7 @@ func (s *site) remove(ctx context.Context, name string) error {
 	return s.tenant.API.Delete(ctx, &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 }
 
-// freed waits until the ledger has no line of an address any more: each proxy has said that it is gone, and the manager believes it.
+// waitForRelease waits until the Address is deleted, which requires confirmation from every proxy.
 func (s *site) freed(ctx context.Context, a netip.Addr) error {
 	return s.poll(ctx, a.String()+" to be free", func(ctx context.Context) error {
 		line := &v1alpha1.Address{}
@@ -141,13 +137,14 @@ func (s *site) freed(ctx context.Context, a netip.Addr) error {
 		case apierrors.IsNotFound(err):
 			return nil
 		case err == nil:
-			return fmt.Errorf("it is %s", line.Spec.Phase)
+			return fmt.Errorf("the Address still exists in phase %s", line.Spec.Phase)
 		}
 		return err
 	})
 }
 
-// works sees a Service come and go: agent, manager and proxies understand each other.
+// checkServiceLifecycle creates, checks and deletes a Service, which exercises the agent, the
+// manager and the proxies together.
 func (s *site) works(ctx context.Context) error {
 	name, err := s.create(ctx)
 	if err != nil {
@@ -174,16 +171,16 @@ func (s *site) works(ctx context.Context) error {
 	return nil
 }
 
-// refuses makes sure that nobody answers at a proxy.
+// checkRefused returns an error unless the proxy refuses connections to the address.
 func (s *site) refuses(ctx context.Context, p *fleet.Proxy, a netip.Addr) error {
 	way := p.Way(a, webPort)
 	if _, err := way.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
-		return fmt.Errorf("%s through %s: got %w, want a refusal", a, p.Name, orAnswered(err))
+		return fmt.Errorf("%s through %s: got %w, want connection refused", a, p.Name, orAnswered(err))
 	}
 	return nil
 }
 
-// refusesFor makes sure that nobody answers at a proxy for a while.
+// checkRefusedFor checks that the proxy refuses connections to the web Service for the duration d.
 func (s *site) refusesFor(ctx context.Context, p *fleet.Proxy, d time.Duration) error {
 	tick := time.NewTicker(look)
 	defer tick.Stop()
@@ -200,7 +197,7 @@ func (s *site) refusesFor(ctx context.Context, p *fleet.Proxy, d time.Duration) 
 	return nil
 }
 
-var errAnswered = errors.New("an answer")
+var errAnswered = errors.New("a response")
 
 func orAnswered(err error) error {
 	if err == nil {
@@ -209,24 +206,23 @@ func orAnswered(err error) error {
 	return err
 }
 
-// proxy is what the hub has of one.
 func (s *site) proxy(ctx context.Context, p *fleet.Proxy) (*v1alpha1.Proxy, error) {
 	o := &v1alpha1.Proxy{}
 	return o, s.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o)
 }
 
-// next waits until a process after that boot serves.
+// waitForNewInstance waits until the Proxy is Serving with a different instance ID.
 func (s *site) next(ctx context.Context, p *fleet.Proxy, boot string) error {
 	return s.poll(ctx, "the next process of "+p.Name+" to serve", func(ctx context.Context) error {
 		o, err := s.proxy(ctx, p)
 		if err == nil && (o.Status.Boot == boot || o.Status.Phase != v1alpha1.ProxyServing) {
-			err = fmt.Errorf("its boot is %q, its phase %q", o.Status.Boot, o.Status.Phase)
+			err = fmt.Errorf("got instance ID %q and phase %q", o.Status.Boot, o.Status.Phase)
 		}
 		return err
 	})
 }
 
-// judge measures what clients notice of an event.
+// measure sends traffic to the web Service while event runs.
 func (s *site) judge(event func(context.Context) error) traffic.Report {
 	s.t.Helper()
 	service := traffic.Service{Name: "web", Rate: rate, Held: held, Allow: s.tenant.Pods.Allow("web")}

@@ -21,21 +21,22 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// weather is how an API server behaves.
+// faultMode selects which API server faults to inject.
 type weather int
 
 const (
 	fair weather = iota
-	// mixed: some answers are slow, lost or refused; watches end in the middle of a line.
+	// flaky delays, drops or rejects some requests and truncates watches.
 	mixed
-	// refusing: all that it says is 429, 500 and 503.
+	// rejectAll fails every request with status 429, 500 or 503.
 	refusing
 )
 
-// retryAfter is what it asks for with each 429, in whole seconds.
+// retryAfter is the Retry-After value of 429 responses. It must be whole seconds.
 const retryAfter = 2 * time.Second
 
-// faulty stands between a part and the API server, with a weather that is the same for the same seed and order of requests.
+// faultProxy injects faults between a component and the API server. The faults are deterministic
+// for a given seed and request order.
 type faulty struct {
 	server *httptest.Server
 	next   *httputil.ReverseProxy
@@ -44,10 +45,10 @@ type faulty struct {
 	mu       sync.Mutex
 	weather  weather
 	requests uint64
-	// since the weather changed:
+	// setMode resets the following fields.
 	asked int
-	told  map[string]time.Time // when it may be asked again
-	early map[string]int       // how often it was asked before
+	told  map[string]time.Time // Earliest allowed retry for each request.
+	early map[string]int       // Number of retries that ignored Retry-After.
 }
 
 func startFaulty(t *testing.T, hub *rest.Config, seed uint64) *faulty {
@@ -82,7 +83,7 @@ func startFaulty(t *testing.T, hub *rest.Config, seed uint64) *faulty {
 	return f
 }
 
-// through is a kubeconfig that goes through f.
+// wrapKubeconfig writes a copy of kubeconfig that connects through f and returns its path.
 func (f *faulty) through(t *testing.T, kubeconfig string) string {
 	t.Helper()
 	cfg, err := clientcmd.LoadFromFile(kubeconfig)
@@ -100,7 +101,8 @@ func (f *faulty) through(t *testing.T, kubeconfig string) string {
 	return path
 }
 
-// become changes the weather, ends what is open if it is to be refused, and returns what was asked for under the weather before.
+// setMode changes the fault mode and returns the request counts of the previous mode. Switching to
+// rejectAll also closes open connections.
 func (f *faulty) become(w weather) (asked int, early map[string]int) {
 	f.mu.Lock()
 	asked, early = f.asked, f.early
@@ -112,7 +114,7 @@ func (f *faulty) become(w weather) (asked int, early map[string]int) {
 	return asked, early
 }
 
-// note counts a request, and draws its luck.
+// record counts a request and returns the current mode and a random source for the request.
 func (f *faulty) note(what string) (weather, *rand.Rand) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,7 +126,7 @@ func (f *faulty) note(what string) (weather, *rand.Rand) {
 	return f.weather, rand.New(rand.NewPCG(f.seed, f.requests))
 }
 
-// refuse answers with a status; 429 says when to come again.
+// reject responds with an error status. It adds Retry-After to a 429.
 func (f *faulty) refuse(w http.ResponseWriter, what string, status int) {
 	if status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", fmt.Sprint(int(retryAfter/time.Second)))
@@ -132,7 +134,7 @@ func (f *faulty) refuse(w http.ResponseWriter, what string, status int) {
 		f.told[what] = time.Now().Add(retryAfter - 100*time.Millisecond)
 		f.mu.Unlock()
 	}
-	http.Error(w, "bad weather", status)
+	http.Error(w, "injected fault", status)
 }
 
 // ServeHTTP implements http.Handler.
@@ -152,8 +154,8 @@ func (f *faulty) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.refuse(w, what, http.StatusServiceUnavailable)
 		return
 	case n < 30:
-		panic(http.ErrAbortHandler) // a reset; nobody was asked
-	case n < 40 && !watch: // it is done, and the answer is lost
+		panic(http.ErrAbortHandler) // Reset the stream without forwarding the request.
+	case n < 40 && !watch: // Forward the request but drop the response.
 		r = cutting(r, 0)
 	case watch && n < 80:
 		r = cutting(r, luck.Int64N(20_000))

@@ -9,7 +9,6 @@ import (
 	"testing"
 )
 
-// The reader of queries notices what it is there for.
 func TestQueriesAreRead(t *testing.T) {
 	labels := func(sample string) (map[string]bool, bool) {
 		switch sample {
@@ -25,13 +24,13 @@ func TestQueriesAreRead(t *testing.T) {
 		`histogram_quantile(0.99, sum by (le, event) (rate(took_seconds_bucket[$__x])))`: "",
 		`asked_total{job="a"} / on (instance) asked_total{result="b{c}("}`:               "",
 		`sum(rate(asked_total[5m]`:                              "brackets",
-		`sum(rate(other_total[5m]))`:                            "nobody shows other_total",
+		`sum(rate(other_total[5m]))`:                            "unknown metric other_total",
 		`sum(asked_total{reason="x"})`:                          "asked_total has no label reason",
-		`sum by (reason) (asked_total)`:                         "nothing of it has a label reason",
-		`histogram_quantile(0.9, rate(took_seconds[5m]))`:       "nobody shows took_seconds",
-		`asked_total unless other_total`:                        "nobody shows other_total",
-		`time() > 5`:                                            "asks for nothing",
-		`absent(asked_total) or sum without (le) (asked_total)`: "nothing of it has a label le",
+		`sum by (reason) (asked_total)`:                         "unknown grouping label reason",
+		`histogram_quantile(0.9, rate(took_seconds[5m]))`:       "unknown metric took_seconds",
+		`asked_total unless other_total`:                        "unknown metric other_total",
+		`time() > 5`:                                            "selects no metrics",
+		`absent(asked_total) or sum without (le) (asked_total)`: "unknown grouping label le",
 	} {
 		q, err := parseQuery(expression)
 		if err == nil {

@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// tenantRestored: a tenant's cluster goes back to an older copy, in which a Service is missing. Nobody deleted it, so its
-// LoadBalancer and its address are held, and it has them back when it is made again.
+// tenantRestored restores a tenant cluster from a snapshot that lacks a Service. Because the
+// Service was never deleted, its LoadBalancer and address must be retained until it is recreated.
 func tenantRestored(t *testing.T, w *world) {
 	tenant := w.Tenants[0]
 	saved, err := tenant.SaveCopy()
@@ -27,7 +27,7 @@ func tenantRestored(t *testing.T, w *world) {
 	a := awaitAddress(t, tenant, "young")
 	w.window(t, w.all(), [2]int{held, held}, func() {
 		kubetest.Must(t, tenant.Restore(t.Context(), saved, 1000))
-		poll.Eventually(t, soon, "the LoadBalancer of young to be held", func(ctx context.Context) error {
+		poll.Eventually(t, soon, "the missing Service's LoadBalancer to be retained", func(ctx context.Context) error {
 			list := &clusterv1.LoadBalancerList{}
 			if err := w.Hub.API.List(ctx, list, client.InNamespace(tenant.Name())); err != nil {
 				return err
@@ -37,18 +37,18 @@ func tenantRestored(t *testing.T, w *world) {
 					return nil
 				}
 			}
-			return fmt.Errorf("none of %d is", len(list.Items))
+			return fmt.Errorf("none of the %d LoadBalancers is retained", len(list.Items))
 		})
-		throughout(t, 3*time.Second, "its address stays its own", func(ctx context.Context) error {
+		throughout(t, 3*time.Second, "the address stays allocated", func(ctx context.Context) error {
 			o, err := w.Ledger(ctx, a)
 			if err == nil && o.Spec.Phase != v1alpha1.AddressGranted {
-				err = fmt.Errorf("it is %s", o.Spec.Phase)
+				err = fmt.Errorf("the Address has phase %s", o.Spec.Phase)
 			}
 			return err
 		})
 		makeService(t, tenant, "young", "")
 		if got := awaitAddress(t, tenant, "young"); got != a {
-			t.Errorf("it had %s, and has %s", a, got)
+			t.Errorf("the Service's address changed from %s to %s", a, got)
 		}
 		awaitAnswers(t, tenant, a, w.all()...)
 	})
@@ -56,7 +56,8 @@ func tenantRestored(t *testing.T, w *world) {
 	awaitRefusal(t, a, w.all()...)
 }
 
-// secondCluster: the agent of another cluster comes with a tenant's identity. It changes nothing, and the Tenant says so.
+// secondCluster starts an agent with one tenant's credentials in another cluster. The agent must
+// not change the tenant's objects, and the Tenant must report the mismatch.
 func secondCluster(t *testing.T, w *world) {
 	tenant, other := w.Tenants[0], w.Tenants[1]
 	hub, err := w.Hub.ServiceAccountKubeconfig(t.Context(), tenant.Name(), v1alpha1.AgentServiceAccount)
@@ -70,18 +71,19 @@ func secondCluster(t *testing.T, w *world) {
 			Args: []string{"agent", "--tenant=" + tenant.Name(), "--hub-kubeconfig=" + hub, "--kubeconfig=" + own},
 		})
 		kubetest.Must(t, err)
-		poll.Eventually(t, soon, "the Tenant to say that another cluster came", func(ctx context.Context) error {
+		poll.Eventually(t, soon, "the Tenant to report a cluster UID mismatch", func(ctx context.Context) error {
 			return w.says(ctx, tenant, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonOtherCluster)
 		})
 		pause(t, 3*time.Second)
 		if now := w.written(t, tenant.Name()); now != before {
-			t.Errorf("what the tenant had in the hub was %s, and is %s", before, now)
+			t.Errorf("the tenant's hub objects changed from %s to %s", before, now)
 		}
 		kubetest.Must(t, p.Kill())
 	})
 }
 
-// written tells the specs of what an agent writes to its namespace.
+// generations lists the name, UID and generation of each LoadBalancer and TargetGroup in a
+// namespace.
 func (w *world) written(t *testing.T, namespace string) string {
 	t.Helper()
 	balancers, groups, text := &clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}, ""

@@ -23,10 +23,10 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// exposition is what processes show, by the name of the family.
+// exposition holds scraped metric families by name.
 type exposition map[string]*dto.MetricFamily
 
-// add adds what one process shows, and returns the names of its families.
+// add merges one scrape into e and returns the names of its metric families.
 func (e exposition) add(t *testing.T, text []byte) (names []string) {
 	t.Helper()
 	parser := expfmt.NewTextParser(model.UTF8Validation)
@@ -45,7 +45,7 @@ func (e exposition) add(t *testing.T, text []byte) (names []string) {
 	return names
 }
 
-// value is the sum of a sample's values that have these labels; of histograms it knows the count.
+// value sums the series that match name and labels. For a histogram, it sums the sample counts.
 func (e exposition) value(name string, labels map[string]string) (sum float64) {
 	family, _ := e.family(name)
 	if family == nil {
@@ -67,7 +67,7 @@ next:
 	return sum
 }
 
-// family is what a sample of that name belongs to, and whether it is a histogram's bucket.
+// family returns the family of a series name and whether the series is a histogram bucket.
 func (e exposition) family(sample string) (f *dto.MetricFamily, bucket bool) {
 	if f = e[sample]; f != nil && f.GetType() != dto.MetricType_HISTOGRAM {
 		return f, false
@@ -80,7 +80,7 @@ func (e exposition) family(sample string) (f *dto.MetricFamily, bucket bool) {
 	return nil, false
 }
 
-// labels are those of a sample; false: nobody shows it.
+// labels returns the label names of a series and whether the series was scraped.
 func (e exposition) labels(sample string) (map[string]bool, bool) {
 	f, bucket := e.family(sample)
 	labels := map[string]bool{}
@@ -95,15 +95,15 @@ func (e exposition) labels(sample string) (map[string]bool, bool) {
 	return labels, f != nil
 }
 
-// metric is what is known of a family beside its samples.
+// metric holds the metadata of a metric family.
 type metric struct {
 	labels []string
 	help   string
-	of     string // who shows it
+	of     string
 }
 
-// declared are the metrics of the parts that say what they have before they show it: some are shown only once there is
-// something to count, and one proxy has one data plane.
+// registeredMetrics returns the metrics that components register. A scrape misses some of them,
+// because vectors appear only after first use and a proxy runs only one data plane.
 func declared(t *testing.T) map[string]metric {
 	t.Helper()
 	log, all := slog.New(slog.DiscardHandler), map[string]metric{}
@@ -120,7 +120,7 @@ func declared(t *testing.T) map[string]metric {
 	return all
 }
 
-// registrar notes what a part registers.
+// registrar is a prometheus.Registerer that records a component's metric descriptors.
 type registrar struct {
 	of  string
 	all map[string]metric
@@ -128,7 +128,7 @@ type registrar struct {
 
 var descriptor = regexp.MustCompile(`fqName: "([^"]+)", help: ("(?:[^"\\]|\\.)*"), .*constLabels: \{.*\}, variableLabels: \{(.*)\}\}$`)
 
-// Register notes what a collector describes.
+// Register records the collector's descriptors.
 func (r registrar) Register(c prometheus.Collector) error {
 	described := make(chan *prometheus.Desc)
 	go func() {
@@ -138,25 +138,25 @@ func (r registrar) Register(c prometheus.Collector) error {
 	for d := range described {
 		m := descriptor.FindStringSubmatch(d.String())
 		if m == nil {
-			return fmt.Errorf("not understood: %s", d)
+			return fmt.Errorf("cannot parse metric descriptor %s", d)
 		}
 		help, err := strconv.Unquote(m[2])
 		if err != nil {
-			return fmt.Errorf("the help of %s: %w", m[1], err)
+			return fmt.Errorf("parsing the help text of %s: %w", m[1], err)
 		}
 		known := metric{help: help, of: r.of}
 		if m[3] != "" {
 			known.labels = strings.Split(m[3], ",")
 		}
 		if both, ok := r.all[m[1]]; ok {
-			known.of, known.help = "proxy", both.help // both data planes have it
+			known.of, known.help = "proxy", both.help // Both data planes export this metric.
 		}
 		r.all[m[1]] = known
 	}
 	return nil
 }
 
-// MustRegister is Register for several, which panics.
+// MustRegister registers each collector and panics on error.
 func (r registrar) MustRegister(all ...prometheus.Collector) {
 	for _, c := range all {
 		if err := r.Register(c); err != nil {
@@ -165,5 +165,5 @@ func (r registrar) MustRegister(all ...prometheus.Collector) {
 	}
 }
 
-// Unregister forgets nothing.
+// Unregister does nothing.
 func (r registrar) Unregister(prometheus.Collector) bool { return false }

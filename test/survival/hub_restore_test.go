@@ -15,9 +15,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// hubRestored: the hub's etcd goes back to an older copy, once with versions that go back too, and once with versions that an
-// operator has raised. In the copy the first tenant has an address that is the second's by now, and a Service is missing.
-// What runs wins: both addresses are served on for who has them, and the ledger learns it.
+// hubRestored restores the hub from an etcd snapshot, with and without a revision bump. The
+// snapshot lacks one Service and assigns another address to its previous holder. The proxies must
+// keep serving both addresses, and the manager must recover the current allocations.
 func hubRestored(t *testing.T, w *world) {
 	for _, bump := range []int{0, 5000} {
 		h := w.waiting(t)
@@ -41,7 +41,7 @@ func hubRestored(t *testing.T, w *world) {
 			w.untilFollowed(t, epoch, v1alpha1.ReasonHubRestored, serves)
 			w.grantedTo(t, h.address, h.waiter)
 			w.grantedTo(t, young, h.holder)
-			throughout(t, 3*time.Second, "both are served on", serves)
+			throughout(t, 3*time.Second, "both addresses respond", serves)
 			w.grantsAgain(t)
 		})
 		deleteService(t, h.holder, "young")
@@ -49,7 +49,7 @@ func hubRestored(t *testing.T, w *world) {
 	}
 }
 
-// epoch is the highest that any proxy has adopted.
+// epoch returns the highest hub recovery epoch that any proxy has adopted.
 func (w *world) epoch(t *testing.T) int64 {
 	t.Helper()
 	epoch, err := w.Epoch(t.Context())
@@ -57,7 +57,7 @@ func (w *world) epoch(t *testing.T) int64 {
 	return epoch
 }
 
-// untilFollowed is fleet.Fleet.AwaitFollowed, bounded.
+// waitForResync calls Fleet.WaitForResync with a timeout.
 func (w *world) untilFollowed(t *testing.T, epoch int64, reason string, meanwhile func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*soon)
@@ -65,13 +65,12 @@ func (w *world) untilFollowed(t *testing.T, epoch int64, reason string, meanwhil
 	kubetest.Must(t, w.AwaitFollowed(ctx, epoch, reason, meanwhile))
 }
 
-// grantedTo waits until the ledger has an address for that tenant.
 func (w *world) grantedTo(t *testing.T, a netip.Addr, tenant *fleet.Tenant) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s to be %s's", a, tenant.Name()), func(ctx context.Context) error { return w.IsGranted(ctx, tenant, a) })
+	poll.Eventually(t, soon, fmt.Sprintf("%s to be allocated to %s", a, tenant.Name()), func(ctx context.Context) error { return w.IsGranted(ctx, tenant, a) })
 }
 
-// grantsAgain sees that a new Service is served, and ends it.
+// checkNewService checks that a new Service responds, then deletes it.
 func (w *world) grantsAgain(t *testing.T) {
 	t.Helper()
 	tenant := w.Tenants[1]

@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// alerts is config/prometheus/rules.yaml.
+// alerts is the schema of config/prometheus/rules.yaml.
 type alerts struct {
 	Groups []struct {
 		Name  string
@@ -31,7 +31,7 @@ type alerts struct {
 	}
 }
 
-// dashboard is config/dashboard/fairlead.json, as far as it matters here.
+// dashboard holds the fields of config/dashboard/fairlead.json that the test reads.
 type dashboard struct {
 	Title      string
 	Templating struct {
@@ -46,7 +46,7 @@ type panel struct {
 	Panels      []panel
 }
 
-// testQueries holds each query of the dashboard and of the alerts to what is shown.
+// testQueries checks that dashboard and alert queries use only existing metrics and labels.
 func testQueries(t *testing.T, shown exposition) {
 	of := labelsOf(t, shown)
 	for where, expression := range queries(t) {
@@ -60,12 +60,12 @@ func testQueries(t *testing.T, shown exposition) {
 	}
 }
 
-// labelsOf are those of samples that processes show, or declare.
+// labelsOf returns a function that looks up the label names of a scraped or registered metric.
 func labelsOf(t *testing.T, shown exposition) func(sample string) (map[string]bool, bool) {
 	t.Helper()
 	known := declared(t)
 	return func(sample string) (map[string]bool, bool) {
-		if sample == "up" { // Prometheus's own
+		if sample == "up" { // Prometheus generates this metric itself.
 			return map[string]bool{}, true
 		}
 		labels, ok := shown.labels(sample)
@@ -79,7 +79,7 @@ func labelsOf(t *testing.T, shown exposition) func(sample string) (map[string]bo
 	}
 }
 
-// queries are all expressions, by where they are.
+// queries returns all PromQL expressions, keyed by the alert, panel or variable that uses them.
 func queries(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -91,7 +91,7 @@ func queries(t *testing.T) map[string]string {
 		for _, r := range g.Rules {
 			all["alert "+r.Alert] = r.Expr
 			if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
-				t.Errorf("alert %s doesn't say what is wrong, and what to do", r.Alert)
+				t.Errorf("alert %s lacks a summary or description", r.Alert)
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func queries(t *testing.T) map[string]string {
 	each = func(panels []panel) {
 		for _, p := range panels {
 			if p.Type != "row" && len(p.Targets) == 0 {
-				t.Errorf("panel %q asks nothing", p.Title)
+				t.Errorf("panel %q has no queries", p.Title)
 			}
 			for _, target := range p.Targets {
 				all["panel "+p.Title+": "+target.Expr] = variables.ReplaceAllString(target.Expr, "x")
@@ -114,17 +114,17 @@ func queries(t *testing.T) map[string]string {
 	each(d.Panels)
 	for _, v := range d.Templating.List {
 		if v.Type == "query" {
-			// label_values(SELECTOR, LABEL): the label must be one of the selector's.
+			// Rewrite label_values(SELECTOR, LABEL) as a query that groups by LABEL.
 			m := labelValues.FindStringSubmatch(v.Query)
 			if m == nil {
-				t.Errorf("variable %s: %s is not understood", v.Name, v.Query)
+				t.Errorf("variable %s: unsupported query %s", v.Name, v.Query)
 				continue
 			}
 			all["variable "+v.Name] = "sum by (" + m[2] + ") (" + m[1] + ")"
 		}
 	}
 	if len(all) < 20 {
-		t.Fatalf("only %d queries were found", len(all))
+		t.Fatalf("found %d queries, want at least 20", len(all))
 	}
 	return all
 }
@@ -134,7 +134,8 @@ var (
 	labelValues = regexp.MustCompile(`^label_values\((.+),\s*(\w+)\)$`)
 )
 
-// testDocumented holds the table of docs/reference/metrics.md to what is shown; -update writes it.
+// testDocumented compares the table in the metrics reference with the exported metrics. With
+// -update, it rewrites the table.
 func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 	all := declared(t)
 	for name, family := range shown {
@@ -159,7 +160,7 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 	head, rest, ok := strings.Cut(string(readFile(t, page)), begin)
 	old, tail, both := strings.Cut(rest, end)
 	if !ok || !both {
-		t.Fatalf("%s has no place for its table", page)
+		t.Fatalf("%s lacks the table markers", page)
 	}
 	if *update {
 		if err := os.WriteFile(filepath.Join(root, page), []byte(head+begin+table+end+tail), 0o644); err != nil {
@@ -168,11 +169,11 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 		return
 	}
 	if old != table {
-		t.Errorf("%s is not what is shown; run go test -tags long ./test/install -update. It should say:\n%s", page, table)
+		t.Errorf("%s is out of date; run go test -tags long ./test/install -update. Want:\n%s", page, table)
 	}
 }
 
-var update = flag.Bool("update", false, "write the table of docs/reference/metrics.md")
+var update = flag.Bool("update", false, "regenerate the table in docs/reference/metrics.md")
 
 func readFile(t *testing.T, name string) []byte {
 	t.Helper()

@@ -17,7 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 )
 
-// installBefore gives the hub the kinds and roles of the version before. What only this version has stays.
+// installOld applies the baseline's CRDs and RBAC roles. It does not delete objects added since
+// then.
 func (s *site) installBefore(ctx context.Context) error {
 	root, err := testkit.ModuleRoot()
 	if err != nil {
@@ -44,7 +45,7 @@ func (s *site) installBefore(ctx context.Context) error {
 				return err
 			}
 			if len(u.Object) == 0 || u.GetKind() == "" || strings.HasPrefix(u.GetAPIVersion(), "flowcontrol.apiserver.k8s.io/") {
-				continue // the fleet's hub shares nothing out
+				continue // The test hub does not use API Priority and Fairness.
 			}
 			if err := s.Hub.Apply(ctx, u); err != nil {
 				return err
@@ -53,12 +54,12 @@ func (s *site) installBefore(ctx context.Context) error {
 		}
 	}
 	if applied == 0 {
-		return errors.New("the version before has no kinds")
+		return errors.New("the baseline commit has no CRDs or RBAC manifests")
 	}
 	return nil
 }
 
-// installNow is the first step of an upgrade.
+// installNew applies the current CRDs and RBAC roles, which is the first step of an upgrade.
 func (s *site) installNow(ctx context.Context) error {
 	if err := crd.Install(ctx, s.Hub.RESTConfig()); err != nil {
 		return err

@@ -8,14 +8,14 @@ import (
 	"net/http"
 )
 
-// cutAfter is the key under which a request's context says after how many bytes its answer breaks off.
+// truncateKey is the context key for the number of bytes after which a response is truncated.
 type cutAfter struct{}
 
 func cutting(r *http.Request, after int64) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), cutAfter{}, after))
 }
 
-// cut is a body that breaks off.
+// truncatedBody is a response body that fails after a fixed number of bytes.
 type cut struct {
 	io.ReadCloser
 	left int64

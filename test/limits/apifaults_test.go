@@ -27,14 +27,16 @@ import (
 )
 
 const (
-	// storm is how long nothing but refusals is said.
+	// outageDuration is how long the hub rejects all requests.
 	storm = 15 * time.Second
-	// mostAsked is how many requests a second a part may make of a hub that refuses all: 4 Services, one LoadBalancer, ten watches.
+	// maxRequestRate limits each component's requests per second during the outage. It allows for
+	// four Services, one LoadBalancer and ten watches.
 	mostAsked = 25
 )
 
-// An API server that answers slowly, wrongly, half or not at all delays what is wanted and breaks nothing: what is served is
-// served, nothing is freed, nobody asks without pause, and when it answers again all becomes as it should be.
+// TestUnreliableAPIServer checks that slow, failed and truncated responses only delay changes.
+// Traffic must keep flowing, addresses must stay allocated, and components must back off and
+// converge after the API server recovers.
 func TestBadAnswers(t *testing.T) {
 	h := startHub(t, testkit.Options{Name: "hub"})
 	own := &hub{Cluster: kubetest.StartCluster(t, testkit.Options{Name: "shop"}, rbac.InstallTenant), t: t}
@@ -67,52 +69,53 @@ func TestBadAnswers(t *testing.T) {
 	for i := range 3 {
 		own.addressed(i)
 	}
-	t.Log("all is served in mixed weather")
+	t.Log("all load balancers were provisioned despite intermittent faults")
 
 	become(refusing)
 	before := h.ledger()
 	own.storm(at)
 	for name, f := range parts {
 		asked, early := f.become(fair)
-		t.Logf("%s asked %d times in %s, early %v", name, asked, storm, early)
+		t.Logf("%s sent %d requests in %s; early retries: %v", name, asked, storm, early)
 		if rate := float64(asked) / storm.Seconds(); rate > mostAsked {
-			t.Errorf("the %s made %.0f requests a second while all were refused", name, rate)
+			t.Errorf("the %s sent %.0f requests per second during the outage", name, rate)
 		}
 		for _, what := range slices.Sorted(maps.Keys(early)) {
 			if strings.HasSuffix(what, "/leases/fairlead-manager watch=false") {
-				continue // an election asks every two seconds, whatever it is told
+				continue // Leader election retries every two seconds regardless of Retry-After.
 			}
-			t.Errorf("the %s was told to wait and asked %d times before for %s", name, early[what], what)
+			t.Errorf("the %s ignored Retry-After %d times for %s", name, early[what], what)
 		}
 	}
 	if after := h.ledger(); !maps.Equal(before, after) {
-		t.Errorf("the ledger was %v, and became %v while nobody could know anything", before, after)
+		t.Errorf("allocations changed from %v to %v during the outage", before, after)
 	}
 	h.settled(own, at)
 }
 
-// storm has the tenant want other things, while traffic must go on.
+// changeDuringOutage deletes one Service, creates another, and checks traffic until the outage
+// ends.
 func (h *hub) storm(at netip.AddrPort) {
 	h.t.Helper()
 	kubetest.Must(h.t, h.API.Delete(h.t.Context(), service(0)))
 	h.Create(h.t, service(3))
 	for end := time.Now().Add(storm); time.Now().Before(end); {
 		if err := answers(h.t.Context(), at); err != nil {
-			h.t.Fatalf("while the hub refuses all: %v", err)
+			h.t.Fatalf("connecting during the outage: %v", err)
 		}
 	}
 }
 
-// settled: what was wanted meanwhile is so.
+// waitForConvergence waits until the changes made during the outage have taken effect.
 func (h *hub) settled(own *hub, at netip.AddrPort) {
 	h.t.Helper()
 	own.addressed(3)
-	poll.Eventually(h.t, soon, "the Service that was deleted to be gone, and its address free", func(ctx context.Context) error {
+	poll.Eventually(h.t, soon, "the Service to be deleted and its address released", func(ctx context.Context) error {
 		if err := own.API.Get(ctx, client.ObjectKeyFromObject(service(0)), &corev1.Service{}); !apierrors.IsNotFound(err) {
-			return fmt.Errorf("the Service is there (%v)", err)
+			return fmt.Errorf("getting the Service: got %v, want NotFound", err)
 		}
 		if n := len(h.ledger()); n != 4 {
-			return fmt.Errorf("%d addresses are held", n)
+			return fmt.Errorf("got %d Addresses, want 4", n)
 		}
 		return nil
 	})
@@ -130,7 +133,7 @@ func (h *hub) settled(own *hub, at netip.AddrPort) {
 	})
 }
 
-// ledger is each Address with its phase.
+// addressPhases returns the phase of each Address by name.
 func (h *hub) ledger() map[string]v1alpha1.AddressPhase {
 	h.t.Helper()
 	all := &v1alpha1.AddressList{}
@@ -142,7 +145,6 @@ func (h *hub) ledger() map[string]v1alpha1.AddressPhase {
 	return out
 }
 
-// service is the nth Service of the tenant's cluster.
 func service(n int) *corev1.Service {
 	return &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-" + strconv.Itoa(n)},
@@ -150,7 +152,7 @@ func service(n int) *corev1.Service {
 	}
 }
 
-// addressed waits until a Service shows an address.
+// waitForIngress waits until the nth Service has an ingress address.
 func (h *hub) addressed(n int) {
 	h.t.Helper()
 	poll.Eventually(h.t, soon, fmt.Sprintf("Service %d to have an address", n), func(ctx context.Context) error {
