@@ -1,4 +1,4 @@
-// Package config_test holds what config/ starts and reads to what keeps a fleet served and its secrets kept.
+// Package config_test checks the availability and security settings of the manifests in config/.
 package config_test
 
 import (
@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Prometheus shows its token to whom it reads: to Pods of the namespaces that are installed, not to any that bears our label.
+// Prometheus sends its token to every Pod that it scrapes, so it must not discover Pods outside
+// Fairlead's namespaces.
 func TestPrometheusReadsOurNamespacesAlone(t *testing.T) {
 	var ours []string
 	for _, file := range []string{"manager/manager.yaml", "agent/agent.yaml", "proxy/proxy.yaml"} {
@@ -40,16 +41,16 @@ func TestPrometheusReadsOurNamespacesAlone(t *testing.T) {
 		for _, k := range job.Kube {
 			found++
 			if !reflect.DeepEqual(k.Namespaces.Names, ours) {
-				t.Errorf("job %s reads each %s of namespaces %q, want %q", job.Name, k.Role, k.Namespaces.Names, ours)
+				t.Errorf("job %s discovers role %s in namespaces %q, want %q", job.Name, k.Role, k.Namespaces.Names, ours)
 			}
 		}
 	}
 	if found == 0 {
-		t.Error("it finds nothing")
+		t.Error("scrape.yaml has no kubernetes_sd_configs")
 	}
 }
 
-// Alerts fire where something is missing, and for reasons that there are.
+// Alerts must fire when a series is absent, and must match reasons that the API defines.
 func TestAlertsKnowWhatThereIs(t *testing.T) {
 	expressions, reasons := map[string]string{}, []string{
 		clusterv1.ReasonPending, clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonPartlyServed, clusterv1.ReasonNotServed,
@@ -74,17 +75,17 @@ func TestAlertsKnowWhatThereIs(t *testing.T) {
 		"FairleadNoManager":   `absent(`,
 	} {
 		if !strings.Contains(expressions[alert], part) {
-			t.Errorf("%s has no %s: %s", alert, part, expressions[alert])
+			t.Errorf("expression of alert %s does not contain %s: %s", alert, part, expressions[alert])
 		}
 	}
 }
 
-// workloads are the Deployments and DaemonSets of a file.
+// workloads returns the Deployments and DaemonSets in a file.
 func workloads(t *testing.T, file string) []appsv1.DaemonSet {
 	t.Helper()
 	var all []appsv1.DaemonSet
 	for _, document := range strings.Split(string(read(t, file)), "\n---\n") {
-		w := appsv1.DaemonSet{} // of a Deployment it has all that is asked for here
+		w := appsv1.DaemonSet{} // Deployments have the same fields, as far as these tests go.
 		if err := yaml.Unmarshal([]byte(document), &w); err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
@@ -93,7 +94,7 @@ func workloads(t *testing.T, file string) []appsv1.DaemonSet {
 		}
 	}
 	if len(all) != 1 {
-		t.Fatalf("%s: %d workloads", file, len(all))
+		t.Fatalf("%s: got %d workloads, want 1", file, len(all))
 	}
 	return all
 }

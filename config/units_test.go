@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// A unit starts its proxy again for as long as that takes. Another section doesn't know the setting.
+// StartLimitIntervalSec takes effect only in the [Unit] section.
 func TestUnitsNeverGiveUp(t *testing.T) {
 	units, err := filepath.Glob("systemd/*.service")
 	if err != nil || len(units) != 2 {
@@ -20,12 +20,11 @@ func TestUnitsNeverGiveUp(t *testing.T) {
 		_, rest, _ := strings.Cut(string(read(t, unit)), "[Unit]\n")
 		section, _, _ := strings.Cut(rest, "\n[")
 		if !slices.Contains(strings.Split(section, "\n"), "StartLimitIntervalSec=0") {
-			t.Errorf("%s: after five starts within ten seconds systemd gives up", unit)
+			t.Errorf("%s: [Unit] lacks StartLimitIntervalSec=0, so systemd would stop restarting the proxy", unit)
 		}
 	}
 }
 
-// What a unit starts is a subcommand of the program, with options that it has; and systemd, where it is here, finds nothing wrong in it.
 func TestUnitsStartWhatThereIs(t *testing.T) {
 	units, err := filepath.Glob("systemd/*.service")
 	if err != nil || len(units) == 0 {
@@ -36,11 +35,11 @@ func TestUnitsStartWhatThereIs(t *testing.T) {
 		text := string(read(t, unit))
 		start := regexp.MustCompile(`(?m)^ExecStart=(\S+) (.+)$`).FindStringSubmatch(text)
 		if start == nil {
-			t.Fatalf("%s starts nothing", unit)
+			t.Fatalf("%s has no ExecStart", unit)
 		}
 		words := strings.Fields(start[2])
 		if words[0] != "proxy" {
-			t.Errorf("%s starts %q", unit, words[0])
+			t.Errorf("%s runs subcommand %q, want proxy", unit, words[0])
 		}
 		for _, w := range words[1:] {
 			name, _, valued := strings.Cut(strings.TrimPrefix(w, "--"), "=")
@@ -49,18 +48,18 @@ func TestUnitsStartWhatThereIs(t *testing.T) {
 			}
 		}
 		if !slices.Contains(words, "--address=${ADDRESS}") {
-			t.Errorf("%s: its proxy serves no pool of proxyHosts, whatever its host's addresses are", unit)
+			t.Errorf("%s: ExecStart lacks --address, which proxyHosts pools require", unit)
 		}
 		verify(t, unit, start[1], text)
 	}
 }
 
-// verify has systemd judge a unit whose program is one that is there.
+// verify runs systemd-analyze on a unit, with its executable replaced by one that exists.
 func verify(t *testing.T, unit, program, text string) {
 	t.Helper()
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
-		t.Logf("%s: no systemd-analyze here, its options alone were looked at", unit)
+		t.Logf("%s: systemd-analyze not found; checked only the flags", unit)
 		return
 	}
 	name := strings.ReplaceAll(filepath.Base(unit), "@.", "@1.0.")
@@ -71,7 +70,7 @@ func verify(t *testing.T, unit, program, text string) {
 	said, err := exec.CommandContext(t.Context(), analyze, "verify", "--man=no", at).CombinedOutput()
 	for line := range strings.Lines(string(said)) {
 		if strings.Contains(line, name) {
-			t.Errorf("systemd says of %s: %s", unit, line)
+			t.Errorf("systemd-analyze warning for %s: %s", unit, line)
 		}
 	}
 	if err != nil {

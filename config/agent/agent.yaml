@@ -1,8 +1,9 @@
-# Two agents of this cluster: one works, the other takes over within seconds. What is served needs neither, and both may be evicted:
-# there is no PodDisruptionBudget. An agent that starts while the hub is away isn't ready, and a budget would let no node be drained
-# meanwhile.
+# Two agents run with leader election. Existing load balancers keep working without them. There is no
+# PodDisruptionBudget: an agent that starts while the hub is unreachable is not ready, so a budget would
+# block node drains.
 #
-# The Secret fairlead-hub has the kubeconfig of the hub (key kubeconfig), whose context names this cluster's namespace there.
+# The kubeconfig key of the Secret fairlead-hub holds the hub kubeconfig. Its context must name this
+# tenant's namespace in the hub.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -67,7 +68,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      # On hosts of their own where there are two, and in zones of their own.
+      # Prefer to spread the replicas across nodes and zones.
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

@@ -1,4 +1,4 @@
-# A tenant's cluster: roles and the agent. Set the image here, or in a kustomization of your own that has this as a resource.
+# Installs the agent and its RBAC in a tenant cluster. Set the image here or in an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../rbac/tenant, agent.yaml]

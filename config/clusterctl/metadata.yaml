@@ -1,4 +1,4 @@
-# Which of our versions go with which contract of Cluster API. Each release with a new minor version gets a line.
+# Maps Fairlead versions to Cluster API contracts. Add an entry for each minor release.
 apiVersion: clusterctl.cluster.x-k8s.io/v1alpha3
 kind: Metadata
 releaseSeries:

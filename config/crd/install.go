@@ -48,9 +48,8 @@ func All() ([]*unstructured.Unstructured, error) {
 	return out, nil
 }
 
-// Install applies all CRDs with server-side apply, and returns when the API
-// server serves each of their versions, or with an error that names the CRD that it
-// doesn't serve when ctx ends. It may be called again at any time.
+// Install applies all CRDs with server-side apply and waits until every version is served or ctx is
+// done. It is idempotent.
 func Install(ctx context.Context, cfg *rest.Config) error {
 	crds, err := All()
 	if err != nil {
@@ -58,7 +57,7 @@ func Install(ctx context.Context, cfg *rest.Config) error {
 	}
 	client, err := dynamic.NewForConfig(cfg)
 	if err != nil {
-		return fmt.Errorf("making a client: %w", err)
+		return fmt.Errorf("creating client: %w", err)
 	}
 	failures := make([]error, len(crds))
 	var all sync.WaitGroup
@@ -76,7 +75,7 @@ func install(ctx context.Context, client dynamic.Interface, c *unstructured.Unst
 	return waitServed(ctx, client, c)
 }
 
-// waitServed returns when c is Established and each version answers a list.
+// waitServed waits until c is Established and every version can be listed.
 func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	var last error
 	err := wait.PollUntilContextCancel(ctx, 20*time.Millisecond, true, func(ctx context.Context) (bool, error) {
@@ -92,7 +91,7 @@ func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.U
 func served(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	got, err := client.Resource(definitions).Get(ctx, c.GetName(), metav1.GetOptions{})
 	if err != nil {
-		return fmt.Errorf("reading it: %w", err)
+		return fmt.Errorf("getting CRD: %w", err)
 	}
 	if err := established(got); err != nil {
 		return err
@@ -110,7 +109,7 @@ func served(ctx context.Context, client dynamic.Interface, c *unstructured.Unstr
 	return nil
 }
 
-// established says why a CRD is not served yet; nil if it is.
+// checkEstablished returns an error unless the CRD is Established.
 func established(c *unstructured.Unstructured) error {
 	conditions, _, _ := unstructured.NestedSlice(c.Object, "status", "conditions")
 	for _, c := range conditions {
@@ -125,7 +124,7 @@ func established(c *unstructured.Unstructured) error {
 			return fmt.Errorf("names not accepted: %v", m["message"])
 		}
 	}
-	return errors.New("not established yet")
+	return errors.New("CRD is not established yet")
 }
 
 // Mapper returns the resource of each served kind, for clients without discovery.

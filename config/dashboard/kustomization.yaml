@@ -1,4 +1,5 @@
-# For Grafanas that take dashboards from ConfigMaps with this label. Others: import fairlead.json.
+# For Grafana installations that load dashboards from labeled ConfigMaps. Otherwise, import
+# fairlead.json.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: fairlead-system

@@ -1,4 +1,4 @@
-# The hub: kinds, roles and the manager. Set the image here, or in a kustomization of your own that has this as a resource.
+# Installs the CRDs, RBAC and manager in the hub. Set the image here or in an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../crd, ../rbac/hub, ../manager]

@@ -1,4 +1,4 @@
-# Two managers: one leads, the other takes over within seconds. What is served needs neither.
+# Two managers run with leader election. Existing load balancers keep working without them.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -44,8 +44,9 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: health}
           periodSeconds: 5
-        # With 2,000 LoadBalancers: 84 MB, and a twentieth of a processor while nothing changes; with 4,000: 135 MB. No limits: a
-        # burst may take what is free, and what one tenant stores must not stop the managers of all.
+        # The manager uses 84 MB and 50m CPU when idle with 2,000 LoadBalancers, and 135 MB with 4,000.
+        # There are no limits, so that bursts can use spare capacity and one tenant's objects cannot get
+        # the manager OOM-killed.
         resources:
           requests: {cpu: 100m, memory: 192Mi}
         securityContext:
@@ -57,7 +58,7 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      # On hosts of their own where there are two, and in zones of their own.
+      # Prefer to spread the replicas across nodes and zones.
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

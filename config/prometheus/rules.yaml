@@ -1,6 +1,6 @@
-# Alerts, for rule_files of prometheus.yml. Each says what to do. They rest on a Prometheus for each cluster, as scrape.yaml does, and
-# its external_labels say of which. Take the groups of what runs in the cluster. Where one Prometheus reads several, give all that it
-# reads a label for the cluster, and add that to each "by".
+# Alerting rules for rule_files in prometheus.yml. Use the groups for the components that run in the
+# cluster. The rules assume one Prometheus per cluster, identified by external_labels. If one Prometheus
+# scrapes several clusters, add a label for the cluster to all targets and to each "by" clause.
 groups:
 - name: fairlead-hub
   rules:
@@ -8,93 +8,95 @@ groups:
     expr: absent(leader_election_master_status{job="fairlead-manager"} == 1)
     for: 5m
     annotations:
-      summary: No manager leads
-      description: What is served goes on. Nothing new gets an address. Look at the Pods of Deployment fairlead-manager, and their logs.
+      summary: No Fairlead manager is the leader
+      description: Existing load balancers keep working, but new ones get no address. Check the Pods and logs of the fairlead-manager Deployment.
   - alert: FairleadAddressesRunOut
     expr: sum by (pool) (fairlead_pool_addresses{state="free"}) / sum by (pool) (fairlead_pool_addresses) < 0.1
     for: 15m
     annotations:
-      summary: Pool {{ $labels.pool }} has less than a tenth of its addresses left
-      description: Give the AddressPool more ranges. fairlead status shows who has how many.
+      summary: AddressPool {{ $labels.pool }} has less than 10% of its addresses free
+      description: Add ranges to the AddressPool. Run "fairlead status" to see usage by tenant.
   - alert: FairleadWaiting
     expr: sum by (reason) (fairlead_waiting_loadbalancers) > 0
     for: 15m
     annotations:
-      summary: "{{ $value }} LoadBalancers wait for an address: {{ $labels.reason }}"
-      description: fairlead status names them, and fairlead explain says what each waits for.
-  # Reasons that hub or proxies are the cause of. What tenants mend themselves, such as NoTargets, is on the dashboard.
+      summary: "{{ $value }} LoadBalancers are waiting for an address: {{ $labels.reason }}"
+      description: Run "fairlead status" to list them and "fairlead explain" to find the cause.
+  # Matches only problems in the hub or proxies. The dashboard shows those that tenants must fix, such
+  # as NoTargets.
   - alert: FairleadNotServed
     expr: sum by (reason) (fairlead_loadbalancers{reason=~"Pending|NoProxies|WaitingForProxies|PartlyServed|NotServed|HubChanged|WaitingForService|ServiceRefused"}) > 0
     for: 15m
     annotations:
-      summary: "{{ $value }} LoadBalancers are not served, or not as they are now: {{ $labels.reason }}"
-      description: fairlead status names them and the proxies that are behind, and fairlead explain says what each waits for.
+      summary: "{{ $value }} LoadBalancers are not ready or not up to date: {{ $labels.reason }}"
+      description: Run "fairlead status" to list them and any lagging proxies, and "fairlead explain" to find the cause.
   - alert: FairleadMachineHeld
-    # maxWait is ten minutes by default. A LoadBalancer that sets it longer, or onMaxWait to Block, may mean it so.
+    # maxWait defaults to 10m. Longer waits can be intentional with a larger maxWait or onMaxWait set to
+    # Block.
     expr: max(fairlead_held_machine_oldest_seconds) > 1800
     for: 5m
     annotations:
-      summary: The deletion of a Machine has waited for a LoadBalancer for {{ $value | humanizeDuration }}
-      description: Its rollout waits too. status.targets of the LoadBalancer says what for, and so does fairlead explain loadbalancer; the Machine's annotation loadbalancer.cluster.x-k8s.io/name names it.
+      summary: A LoadBalancer has blocked the deletion of a Machine for {{ $value | humanizeDuration }}
+      description: This also blocks the rollout. Find the LoadBalancer in the Machine's loadbalancer.cluster.x-k8s.io/name annotation, then check its status.targets or run "fairlead explain loadbalancer".
   - alert: FairleadTenantSilent
-    # An agent renews its Lease each minute. A Tenant whose agent never came has no series.
+    # Agents renew their Lease every minute. A Tenant whose agent never connected has no series.
     expr: time() - max by (tenant) (fairlead_tenant_agent_heard_timestamp_seconds) > 300
     for: 5m
     annotations:
-      summary: The hub has not heard of the agent of tenant {{ $labels.tenant }} for {{ $value | humanizeDuration }}
-      description: What it has is served on; no change of its cluster reaches the hub. See to the agent there, and to its way to the hub; fairlead status names the tenants that are silent. One that is gone for good is deleted with its Tenant.
+      summary: The agent of tenant {{ $labels.tenant }} has sent no heartbeat for {{ $value | humanizeDuration }}
+      description: Existing load balancers keep working, but changes in the cluster do not reach the hub. Check the agent's logs and its connection to the hub. If the cluster no longer exists, delete the Tenant.
 - name: fairlead-agent
   rules:
   - alert: FairleadAgentSilent
-    # An agent that waits for the hub shows nothing of its Lease, nor does one that is down.
+    # The Lease metric is absent if the agent is down or has not connected to the hub yet.
     expr: >-
       (time() - max by (namespace, job, tenant) (fairlead_agent_lease_renewed_timestamp_seconds) > 120)
       or (count by (namespace, job) (up{job="fairlead-agent"}) unless max by (namespace, job) (fairlead_agent_lease_renewed_timestamp_seconds))
     for: 5m
     annotations:
-      summary: "No agent{{ with $labels.tenant }} of tenant {{ . }}{{ end }} in namespace {{ $labels.namespace }} has reached the hub for minutes"
-      description: What is served goes on; no change of this cluster reaches the hub. Look at the log of Deployment fairlead-agent, and at the way to the hub.
+      summary: "The agent{{ with $labels.tenant }} of tenant {{ . }}{{ end }} in namespace {{ $labels.namespace }} is disconnected from the hub"
+      description: Existing load balancers keep working, but changes in this cluster do not reach the hub. Check the logs of the fairlead-agent Deployment and its connection to the hub.
   - alert: FairleadAgentWritesFail
     expr: sum by (cluster, what) (rate(fairlead_agent_writes_total{result="error"}[10m])) > 0.1
     for: 15m
     annotations:
-      summary: The agent's writes of {{ $labels.what }} to the {{ $labels.cluster }} fail
-      description: The agent's log says why. After an upgrade, apply config/rbac anew.
+      summary: The agent is failing to write {{ $labels.what }} to the {{ $labels.cluster }} cluster
+      description: Check the agent's logs. After an upgrade, reapply config/rbac.
   - alert: FairleadSlow
     expr: histogram_quantile(0.99, sum by (tenant, le) (rate(fairlead_agent_propagation_seconds_bucket[15m]))) > 30
     for: 15m
     annotations:
-      summary: Changes of tenant {{ $labels.tenant }} take {{ $value | humanizeDuration }} to be served
-      description: fairlead status names proxies that are behind, and the hub's load shows in its API server's own metrics.
+      summary: Changes from tenant {{ $labels.tenant }} take {{ $value | humanizeDuration }} to reach all proxies (p99)
+      description: Run "fairlead status" to find lagging proxies, and check the load on the hub's API server.
 - name: fairlead-proxy
   rules:
   - alert: FairleadProxyDown
     expr: up{job="fairlead-proxy"} == 0
     for: 5m
     annotations:
-      summary: Proxy {{ $labels.instance }} shows no metrics, or the hub is away
-      description: Look at the hub first. While it is away no reader's token can be judged, so that all proxies with --metrics-secure seem down, and serve on. Else look at the proxy's process and log, and at its host. fairlead status says whether the hub hears it. This alert alone does not tell that it serves nothing.
+      summary: Prometheus cannot scrape proxy {{ $labels.instance }}
+      description: The proxy may still be serving traffic. Check the hub first, because with --metrics-secure all scrapes fail while the hub is unreachable. Then check the proxy's process, logs and host. Run "fairlead status" to see whether it is connected to the hub.
   - alert: FairleadProxyTakesNoChange
     expr: increase(fairlead_proxy_applies_total{result="error"}[10m]) > 0
     for: 10m
     annotations:
-      summary: The data plane of proxy {{ $labels.instance }} takes no change
-      description: What was served before is served on. The proxy's log says what the data plane refuses.
+      summary: Proxy {{ $labels.instance }} is failing to apply configuration changes
+      description: The proxy keeps serving its previous configuration. Check its logs for the data plane error.
   - alert: FairleadProxyCannotWriteFile
     expr: increase(fairlead_proxy_file_failures_total[10m]) > 0
     for: 10m
     annotations:
-      summary: Proxy {{ $labels.instance }} can't write its state directory
-      description: It reports nothing meanwhile, and addresses that are given up wait. Make room on its disk, or mend the folder's rights.
+      summary: Proxy {{ $labels.instance }} cannot write its checkpoint
+      description: The proxy cannot acknowledge changes, which blocks address releases. Free disk space, or fix the permissions of its state directory.
   - alert: FairleadConnectionsRunOut
     expr: fairlead_nftables_conntrack_entries / fairlead_nftables_conntrack_entries_max > 0.8
     for: 10m
     annotations:
-      summary: Host of proxy {{ $labels.instance }} follows four fifths of the connections that it can
-      description: Beyond the limit new connections are dropped. Raise net.netfilter.nf_conntrack_max.
+      summary: The conntrack table of proxy {{ $labels.instance }} is more than 80% full
+      description: The kernel drops new connections when the table is full. Raise net.netfilter.nf_conntrack_max.
   - alert: FairleadNoFiles
     expr: increase(fairlead_proxy_accept_errors_total[10m]) > 0
     for: 5m
     annotations:
-      summary: Proxy {{ $labels.instance }} can't accept connections
-      description: Most likely it has no files left. Raise LimitNOFILE.
+      summary: Proxy {{ $labels.instance }} cannot accept connections
+      description: The proxy has probably run out of file descriptors. Raise LimitNOFILE.

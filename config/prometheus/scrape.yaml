@@ -1,13 +1,15 @@
-# For prometheus.yml: reads the metrics of all our Pods of the cluster that Prometheus runs in. Its account needs the role
-# fairlead-metrics-reader (config/rbac), and to list and watch the Pods of these namespaces. Proxies on plain hosts: the last job.
+# Scrape configuration for prometheus.yml. Prometheus needs the fairlead-metrics-reader role
+# (config/rbac) and permission to list and watch Pods in these namespaces. The last job is for proxies
+# outside Kubernetes.
 #
-# Whom it reads it shows its token. So it reads the namespaces of config/ alone: elsewhere anybody might start a Pod with our label.
+# Prometheus sends its token to every target. Discovery is limited to Fairlead's namespaces because any
+# user could create a Pod with a matching label in another one.
 scrape_configs:
 - job_name: fairlead
   scheme: https
   tls_config:
-    # Each process makes its own certificate. With --metrics-cert-dir write ca_file and server_name here instead: then nobody on
-    # the way to a Pod can get the token either.
+    # Certificates are self-signed by default. With --metrics-cert-dir, set ca_file and server_name
+    # instead to protect the token from interception.
     insecure_skip_verify: true
   authorization:
     credentials_file: /var/run/secrets/kubernetes.io/serviceaccount/token
@@ -17,7 +19,7 @@ scrape_configs:
     selectors:
     - {role: pod, label: app.kubernetes.io/name=fairlead}
   relabel_configs:
-  # Manager and agent name the port; a proxy is on its host's network, and names none.
+  # The manager and agent have a named metrics port. Proxies use the host network and do not.
   - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_component, __meta_kubernetes_pod_container_port_name]
     regex: (manager|agent);metrics|proxy;
     action: keep
@@ -31,7 +33,7 @@ scrape_configs:
   - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
   - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
   - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}
-# A Prometheus, or its agent, on the host of a proxy of config/systemd.
+# For a Prometheus server or agent on the same host as a proxy that runs under systemd.
 - job_name: fairlead-proxy
   static_configs:
   - targets: ["127.0.0.1:9443"]

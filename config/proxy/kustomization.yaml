@@ -1,4 +1,4 @@
-# Proxies on hosts of a Kubernetes cluster, the hub's or another one. Set image and pool here, or in a kustomization of your own.
+# Runs proxies on nodes of the hub or another cluster. Set the image and pool here or in an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [proxy.yaml]

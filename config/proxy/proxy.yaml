@@ -1,4 +1,4 @@
-# Proxies need their hosts' network. No account of this namespace has any right.
+# Proxies need host networking. ServiceAccounts in this namespace have no RBAC permissions.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -6,11 +6,11 @@ metadata:
   labels:
     pod-security.kubernetes.io/enforce: privileged
 ---
-# A proxy on each host with the label fairlead.dev/pool=edge, of the pool edge, with the data plane nftables: the kernel carries
-# the traffic, and goes on while a Pod is replaced. (With builtin a DaemonSet would cut connections: docs/running-proxies.md.)
+# Runs a proxy on each node labeled fairlead.dev/pool=edge. With the nftables data plane, the kernel
+# keeps forwarding while a Pod is replaced. The builtin data plane would drop connections.
 #
-# Each host has its proxy's own identity in /etc/fairlead/hub.kubeconfig, of the ServiceAccount fairlead-proxies/NAME of the hub, where
-# NAME is the Node's.
+# Each node needs /etc/fairlead/hub.kubeconfig with credentials for the hub ServiceAccount
+# fairlead-proxies/NAME, where NAME is the Node's name.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -24,7 +24,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: fairlead
       app.kubernetes.io/component: proxy
-  # One after the other: meanwhile nothing that changes takes effect on its host, and no address that is given up is free.
+  # Update one proxy at a time. A restarting proxy applies no changes and delays address releases.
   updateStrategy:
     rollingUpdate:
       maxUnavailable: 1
@@ -40,7 +40,7 @@ spec:
       - {key: fairlead.dev/pool, operator: Exists}
       - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       hostNetwork: true
-      # Targets' names are looked up by the host's own name servers.
+      # Resolve the DNS names of targets with the node's name servers.
       dnsPolicy: Default
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
@@ -66,7 +66,8 @@ spec:
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: HOST_IP
           valueFrom: {fieldRef: {fieldPath: status.hostIP}}
-        # Kubernetes from 1.35 on gives Pods their Node's zone; before it is empty, and all zones are served alike.
+        # Kubernetes 1.35 and later copy the Node's zone label to Pods. On older versions, ZONE is empty
+        # and the proxy ignores zones.
         - name: ZONE
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
         livenessProbe:
@@ -76,14 +77,16 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: 9443, scheme: HTTPS}
           periodSeconds: 5
-        # With 4,000 LoadBalancers: 140 MB. No limits: whoever is killed for its memory changes nothing for a while.
+        # The proxy uses 140 MB with 4,000 LoadBalancers. There are no limits, because an OOM-killed
+        # proxy applies no changes until it restarts.
         resources:
           requests: {cpu: 100m, memory: 192Mi}
         securityContext:
           runAsUser: 0
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
-          # Rules and addresses; segments into connections that are cut; the network namespace that it serves.
+          # NET_ADMIN manages rules and addresses, NET_RAW resets connections, and SYS_ADMIN enters the
+          # network namespace.
           capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN]}
           seccompProfile: {type: RuntimeDefault}
         volumeMounts:

@@ -26,22 +26,23 @@ var files embed.FS
 // FieldManager is the name under which manifests are applied.
 const FieldManager = "fairlead-rbac"
 
-// fairnessGroup has the kinds of priority and fairness, which an API server may have switched off.
+// fairnessGroup is the API Priority and Fairness group, which can be disabled.
 const fairnessGroup = "flowcontrol.apiserver.k8s.io"
 
 // Hub returns the hub's objects, in an order in which they can be applied. The caller may change them.
 func Hub() ([]*unstructured.Unstructured, error) { return read("hub") }
 
-// ClusterAPI returns what a hub that Cluster API runs in gets beside those of Hub, likewise.
+// ClusterAPI returns the additional objects for a hub that runs Cluster API.
 func ClusterAPI() ([]*unstructured.Unstructured, error) { return read("cluster-api") }
 
-// Nodes returns what a hub whose LoadBalancers have its own Nodes as targets gets beside those of Hub, likewise.
+// Nodes returns the additional objects for a hub whose Nodes are LoadBalancer targets.
 func Nodes() ([]*unstructured.Unstructured, error) { return read("nodes") }
 
-// Management returns what a management cluster that isn't the hub gets beside those of Tenant, likewise.
+// Management returns the objects that a management cluster with a remote hub needs in addition to
+// [Tenant].
 func Management() ([]*unstructured.Unstructured, error) { return read("management") }
 
-// Tenant returns the objects of a tenant's cluster, likewise.
+// Tenant returns the objects for a tenant cluster.
 func Tenant() ([]*unstructured.Unstructured, error) { return read("tenant") }
 
 func read(dir string) ([]*unstructured.Unstructured, error) {
@@ -76,23 +77,23 @@ func read(dir string) ([]*unstructured.Unstructured, error) {
 	return out, nil
 }
 
-// InstallHub applies the hub's objects with server-side apply. It may be called again at any time.
+// InstallHub applies the objects from [Hub] with server-side apply. It is idempotent.
 func InstallHub(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "hub") }
 
-// InstallClusterAPI applies what a hub that Cluster API runs in gets beside those of InstallHub, likewise.
+// InstallClusterAPI applies the objects from [ClusterAPI].
 func InstallClusterAPI(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "cluster-api")
 }
 
-// InstallNodes applies what a hub whose LoadBalancers have its own Nodes as targets gets beside those of InstallHub, likewise.
+// InstallNodes applies the objects from [Nodes].
 func InstallNodes(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "nodes") }
 
-// InstallManagement applies what a management cluster that isn't the hub gets beside those of InstallTenant, likewise.
+// InstallManagement applies the objects from [Management].
 func InstallManagement(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "management")
 }
 
-// InstallTenant applies the objects of a tenant's cluster, likewise.
+// InstallTenant applies the objects from [Tenant].
 func InstallTenant(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "tenant") }
 
 func install(ctx context.Context, cfg *rest.Config, dir string) error {
@@ -114,7 +115,7 @@ func install(ctx context.Context, cfg *rest.Config, dir string) error {
 		}
 		_, err := r.Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: FieldManager, Force: true})
 		if gvk.Group == fairnessGroup && apierrors.IsNotFound(err) {
-			continue // an API server without priority and fairness shares out nothing
+			continue // API Priority and Fairness is disabled.
 		}
 		if err != nil {
 			return fmt.Errorf("installing %s %s: %w", strings.ToLower(gvk.Kind), o.GetName(), err)

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// One cluster may be hub and tenant: what both sides install under one name is the same, whichever is applied last.
+// A cluster can be both hub and tenant, so objects that both install must be identical.
 func TestOneClusterMayBeHubAndTenant(t *testing.T) {
 	hub, err := rbac.Hub()
 	if err != nil {
@@ -33,16 +33,16 @@ func TestOneClusterMayBeHubAndTenant(t *testing.T) {
 		if h := is[named(o)]; h != nil {
 			both++
 			if !reflect.DeepEqual(h.Object, o.Object) {
-				t.Errorf("%v is one thing in the hub, and another in a tenant's cluster", named(o))
+				t.Errorf("%v differs between the hub and tenant manifests", named(o))
 			}
 		}
 	}
 	if both == 0 {
-		t.Error("they share not even the namespace")
+		t.Error("hub and tenant manifests share no objects, want at least the Namespace")
 	}
 }
 
-// What every hub gets reads no Secret, writes no Node and names no kinds by *; what only some hubs need is applied by itself.
+// Access to Secrets, the hub's Nodes and wildcard resources must be opt-in.
 func TestNobodyReadsSecretsUnlessAsked(t *testing.T) {
 	of := func(name string, read func() ([]*unstructured.Unstructured, error)) (all []string) {
 		objects, err := read()
@@ -52,7 +52,7 @@ func TestNobodyReadsSecretsUnlessAsked(t *testing.T) {
 		for _, o := range objects {
 			rules, _, err := unstructured.NestedSlice(o.Object, "rules")
 			if err != nil {
-				continue // no role
+				continue // The object has no list of rules.
 			}
 			for _, r := range rules {
 				resources, _, err := unstructured.NestedStringSlice(r.(map[string]any), "resources")
@@ -66,29 +66,28 @@ func TestNobodyReadsSecretsUnlessAsked(t *testing.T) {
 	}
 	for name, read := range map[string]func() ([]*unstructured.Unstructured, error){"hub": rbac.Hub, "cluster-api": rbac.ClusterAPI} {
 		if slices.Contains(of(name, read), "nodes") {
-			t.Errorf("a role of %s is for Nodes", name)
+			t.Errorf("a role in %s allows access to Nodes", name)
 		}
 	}
 	if all := of("nodes", rbac.Nodes); !slices.Contains(all, "nodes") || slices.Contains(all, "secrets") {
-		t.Errorf("for Nodes, the resources are %v", all)
+		t.Errorf("nodes: got resources %v, want nodes and no secrets", all)
 	}
 	for name, read := range map[string]func() ([]*unstructured.Unstructured, error){"hub": rbac.Hub, "tenant": rbac.Tenant} {
 		all := of(name, read)
 		if !slices.Contains(all, "leases") {
-			t.Fatalf("%s: the resources are %v", name, all)
+			t.Fatalf("%s: got resources %v, want leases included", name, all)
 		}
 		for _, what := range []string{"secrets", "*"} {
 			if slices.Contains(all, what) {
-				t.Errorf("a role of %s is for the resource %q", name, what)
+				t.Errorf("a role in %s allows access to resource %q", name, what)
 			}
 		}
 	}
 	if all := of("cluster-api", rbac.ClusterAPI); !slices.Contains(all, "secrets") {
-		t.Errorf("with Cluster API, the resources are %v", all)
+		t.Errorf("cluster-api: got resources %v, want secrets included", all)
 	}
 }
 
-// In a management cluster the agent may do with Clusters and their endpoints what the manager may in a hub, and no more.
 func TestTheAgentMayDoWhatTheManagerMayWithClusters(t *testing.T) {
 	of := func(read func() ([]*unstructured.Unstructured, error), roles ...string) map[string]bool {
 		objects, err := read()
@@ -119,6 +118,6 @@ func TestTheAgentMayDoWhatTheManagerMayWithClusters(t *testing.T) {
 	want := of(rbac.Hub, "fairlead-manager-cluster-api", "fairlead-manager-control-planes")
 	maps.Copy(want, of(rbac.ClusterAPI, "fairlead-cluster-api"))
 	if got := of(rbac.Management, "fairlead-management-endpoints"); len(got) == 0 || !maps.Equal(got, want) {
-		t.Errorf("the agent may %v, the manager %v", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
+		t.Errorf("got agent permissions %v, want the manager's: %v", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
 	}
 }

@@ -20,17 +20,17 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// violation is a value that a schema doesn't admit, and what the refusal must say of what would be right.
+// violation is an invalid value and a substring of the expected error.
 type violation struct {
 	name  string
 	value any
 	says  string
 }
 
-// absent stands for a field that isn't written at all.
+// absent represents an omitted field.
 type absent struct{}
 
-// violations are one value for each bound of a schema; good is a value that it admits.
+// violations returns an invalid value for each constraint of s. good is a valid value.
 func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 	var out []violation
 	add := func(name string, value any, says string) { out = append(out, violation{name, value, says}) }
@@ -39,17 +39,17 @@ func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 		add("a number", int64(5), "must be of type string")
 		add("a list", []any{"a"}, "must be of type string")
 	case "integer", "boolean":
-		add("a word", "five", "must be of type "+s.Type)
-		add("an object", map[string]any{}, "must be of type") // int32, as the API server says
+		add("a string", "five", "must be of type "+s.Type)
+		add("an object", map[string]any{}, "must be of type") // The API server names the format, such as int32.
 	case "object":
-		add("a word", "x", "must be of type object")
+		add("a string", "x", "must be of type object")
 	case "array":
 		add("an object", map[string]any{}, "must be of type array")
 	}
 	if len(s.Enum) > 0 {
 		first := strings.Trim(string(s.Enum[len(s.Enum)-1].Raw), `"`)
-		add("another word", "Bogus", first)
-		add("another case", strings.ToLower(first), first)
+		add("unknown value", "Bogus", first)
+		add("wrong case", strings.ToLower(first), first)
 		add("a letter that looks alike", strings.Replace(first, "e", "е", 1)+"е", first) // Cyrillic
 	}
 	if s.MaxLength != nil {
@@ -60,13 +60,13 @@ func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 		add("empty", "", fmt.Sprintf("at least %d", *s.MinLength))
 	}
 	if s.Pattern != "" {
-		add("what doesn't match", "not so", s.Pattern)
+		add("pattern mismatch", "not so", s.Pattern)
 	}
 	if s.Minimum != nil && *s.Minimum > math.MinInt64 {
 		add("too small", int64(*s.Minimum)-1, fmt.Sprintf("greater than or equal to %d", int64(*s.Minimum)))
 	}
 	if s.Maximum != nil && *s.Maximum < math.MaxInt64 {
-		add("too great", int64(*s.Maximum)+1, fmt.Sprintf("less than or equal to %d", int64(*s.Maximum)))
+		add("too large", int64(*s.Maximum)+1, fmt.Sprintf("less than or equal to %d", int64(*s.Maximum)))
 	}
 	if items, ok := good.([]any); ok && s.MaxItems != nil {
 		add("too many", repeat(int(*s.MaxItems)+1, func(int) any { return items[0] }), fmt.Sprintf("at most %d items", *s.MaxItems))
@@ -84,8 +84,8 @@ func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 	return out
 }
 
-// Whatever a schema bounds, of whichever field of whichever kind, a value beyond is refused, and the refusal names the
-// field and what would be right.
+// testEveryBound violates every schema constraint and checks that the error names the field and the
+// constraint.
 func testEveryBound(t *testing.T, h *hub) {
 	schemas := map[string]*apiextensionsv1.JSONSchemaProps{}
 	eachSchema(t, func(path string, s *apiextensionsv1.JSONSchemaProps) {
@@ -132,7 +132,7 @@ func testEveryBound(t *testing.T, h *hub) {
 				}
 				parent, name := path[:strings.LastIndexAny(path, ".")], path[strings.LastIndexAny(path, ".")+1:]
 				if p := schemas[u.GetKind()+":"+general(parent)]; p != nil && slices.Contains(p.Required, name) && parent != "" && p.Properties[name].Default == nil {
-					try(violation{"left out", absent{}, "Required value"})
+					try(violation{"omitted", absent{}, "Required value"})
 				}
 			}
 			if err := all.Wait(); err != nil {
@@ -141,24 +141,25 @@ func testEveryBound(t *testing.T, h *hub) {
 		})
 	}
 	if n := tried.Load(); n < 1000 {
-		t.Errorf("only %d values were tried", n)
+		t.Errorf("tried %d values, want at least 1000", n)
 	}
 	t.Logf("tried %d values of %d fields", tried.Load(), len(done))
 }
 
-// matches says that a pattern admits what is to violate it.
+// matches reports whether a value that should violate the schema's pattern matches it.
 func matches(s *apiextensionsv1.JSONSchemaProps, v violation) bool {
 	text, ok := v.value.(string)
 	return ok && v.says == s.Pattern && regexp.MustCompile(s.Pattern).MatchString(text)
 }
 
-// judge says what a refusal lacks.
+// checkViolationError verifies that err is an Invalid error that names the kind, field and
+// constraint.
 func judge(err error, u *unstructured.Unstructured, path string, v violation) error {
 	switch {
 	case err == nil:
-		return errors.New("it is taken")
+		return errors.New("invalid value was accepted")
 	case !apierrors.IsInvalid(err):
-		return fmt.Errorf("not refused as invalid: %w", err)
+		return fmt.Errorf("got %w, want an Invalid error", err)
 	}
 	for _, want := range []string{u.GetKind(), path, v.says} {
 		if !strings.Contains(err.Error(), want) {
@@ -168,7 +169,8 @@ func judge(err error, u *unstructured.Unstructured, path string, v violation) er
 	return nil
 }
 
-// tryWhole writes a whole object as a dry run: a new one, or for a path below it the status of one that is there.
+// dryRunWrite updates the status of existing if path is a status field, and creates fresh
+// otherwise.
 func tryWhole(t *testing.T, r dynamic.ResourceInterface, there, fresh map[string]any, path string) (*unstructured.Unstructured, error) {
 	if strings.HasPrefix(path, ".status") {
 		return r.UpdateStatus(t.Context(), &unstructured.Unstructured{Object: there}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
@@ -178,7 +180,7 @@ func tryWhole(t *testing.T, r dynamic.ResourceInterface, there, fresh map[string
 	return r.Create(t.Context(), n, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 }
 
-// nodes are all values of a tree by path, what holds others among them; not those of metadata.
+// nodes returns all values in tree by path, including maps and lists but excluding metadata.
 func nodes(tree map[string]any) map[string]any {
 	out := map[string]any{}
 	var walk func(string, any)
@@ -220,7 +222,6 @@ func without(tree map[string]any, path string) map[string]any {
 	return with(tree, path[:at], rest)
 }
 
-// Each rule of each schema is broken by some test, which quotes what it says.
 func TestEachRuleIsBroken(t *testing.T) {
 	says := []string{notFencedYet}
 	for _, r := range refusals() {
@@ -233,7 +234,7 @@ func TestEachRuleIsBroken(t *testing.T) {
 	eachSchema(t, func(path string, s *apiextensionsv1.JSONSchemaProps) {
 		for _, rule := range s.XValidations {
 			if !slices.ContainsFunc(says, func(said string) bool { return len(said) > 15 && strings.Contains(rule.Message, said) }) {
-				t.Errorf("%s: no test breaks the rule %q", path, rule.Message)
+				t.Errorf("%s: no test case violates the rule %q", path, rule.Message)
 			}
 		}
 	})

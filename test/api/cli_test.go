@@ -14,13 +14,13 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// What status and explain read of a real hub: all kinds, more than one page, and no more than one may see.
+// testCLI checks that status and explain list all kinds, paginate and report missing permissions.
 func testCLI(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	for _, u := range fullObjects(t) {
 		h.createWithStatus(t, namespace, u)
 	}
-	const more = 1100 // the page has 1000
+	const more = 1100 // The page size is 1000.
 	all, ctx := errgroup.WithContext(t.Context())
 	all.SetLimit(16)
 	for i := range more {
@@ -61,7 +61,7 @@ func testCLI(t *testing.T, h *hub) {
 			len(o.LoadBalancers), len(o.Classes), len(o.Pools), len(o.Addresses), len(o.Tenants), len(o.Proxies), len(o.Reports), o.Hidden)
 	}
 	if v := cli.Summarize(o); v.Healthy || v.Totals.Total < 2 {
-		t.Errorf("a hub without a manager is healthy: %+v", v.Totals)
+		t.Errorf("hub without a manager: got totals %+v, want unhealthy and at least 2 LoadBalancers", v.Totals)
 	}
 	if o, err = hub.Namespace(t.Context(), namespace); err != nil {
 		t.Fatal(err)
@@ -82,6 +82,6 @@ func testCLI(t *testing.T, h *hub) {
 		t.Fatal(err)
 	}
 	if _, err := hub.Everything(t.Context()); err == nil || !strings.Contains(err.Error(), "you may not list LoadBalancers") {
-		t.Errorf("who may read nothing is told: %v", err)
+		t.Errorf("user without permissions: got %v, want a permission error", err)
 	}
 }

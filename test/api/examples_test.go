@@ -38,8 +38,8 @@ func testExamples(t *testing.T, h *hub) {
 	}
 }
 
-// testProposalFields checks that the API server stores the versions and fields that the proposals
-// define. See docs/proposals.md.
+// testProposalFields checks that the API server stores the versions and fields that the upstream
+// proposals define.
 func testProposalFields(t *testing.T, h *hub) {
 	for _, want := range parseAll(t, read(t, "testdata/proposal-fields.yaml")) {
 		for method, create := range createMethods {

@@ -48,7 +48,7 @@ func TestFullObjectsSetEveryField(t *testing.T) {
 	})
 }
 
-// general turns .spec.ports[1].port into .spec.ports[].port.
+// stripIndexes turns .spec.ports[1].port into .spec.ports[].port.
 func general(path string) string {
 	for {
 		i := strings.IndexByte(path, '[')
@@ -66,7 +66,7 @@ func general(path string) string {
 	}
 }
 
-// leaves are the scalar values of a tree, by path; not those of metadata.
+// leaves returns the scalar values in tree by path, excluding metadata.
 func leaves(tree map[string]any) map[string]any {
 	out := map[string]any{}
 	var walk func(string, any)
@@ -117,7 +117,7 @@ func with(tree map[string]any, path string, value any) map[string]any {
 	return tree
 }
 
-// What is written is what Go reads: no field is pruned, renamed or lost by a type.
+// testFullObjects checks that every field round-trips through the API server and the Go types.
 func testFullObjects(t *testing.T, h *hub) {
 	for _, u := range fullObjects(t) {
 		t.Run(u.GetKind()+" "+u.GetName(), func(t *testing.T) {

@@ -20,9 +20,8 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// hostileValues are for every field of every kind: wrong types, and what JSON
-// admits and Go's decoders may not. A field that holds a duration or a time in the
-// full object gets what an API server's formats admit as well.
+// hostileValues returns wrongly typed and extreme JSON values that Go may fail to decode. If good
+// is a duration or time, it adds edge cases of that format.
 func hostileValues(good any) []any {
 	out := []any{
 		nil, true, map[string]any{}, []any{}, []any{"x"},
@@ -44,8 +43,8 @@ func hostileValues(good any) []any {
 	return out
 }
 
-// Whatever the API server takes in whatever field, Go decodes: an object that
-// doesn't decode fails the whole list of every Go client that asks for its kind.
+// Go must decode every value that the API server accepts, because one undecodable object fails the
+// whole list for every typed client.
 func TestAcceptedValuesDecode(t *testing.T) {
 	h := startHub(t)
 	var tried, taken atomic.Int64
@@ -69,7 +68,7 @@ func TestAcceptedValuesDecode(t *testing.T) {
 						}
 						taken.Add(1)
 						if _, err := decode(got); err != nil {
-							t.Errorf("the API server takes %s = %#.60v, and Go can't decode it: %v", path, value, err)
+							t.Errorf("API server accepted %s = %#.60v, but decoding failed: %v", path, value, err)
 						}
 						return nil
 					})
@@ -80,7 +79,7 @@ func TestAcceptedValuesDecode(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("tried %d writes, %d were taken", tried.Load(), taken.Load())
+	t.Logf("tried %d writes, %d were accepted", tried.Load(), taken.Load())
 }
 
 // tryWrite writes u with another value at path, as a dry run: the object, or its status.
@@ -94,8 +93,8 @@ func tryWrite(ctx context.Context, r dynamic.ResourceInterface, created, u *unst
 	return r.Create(ctx, changed, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 }
 
-// containers are the paths of all values below the root but metadata's and
-// the type's: leaves, and what holds them.
+// containers returns the paths of all leaves and their ancestors, excluding apiVersion, kind and
+// metadata.
 func containers(tree map[string]any) map[string]bool {
 	out := map[string]bool{}
 	for path := range leaves(tree) {

@@ -19,10 +19,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// notFencedYet is what keeps a fence where it is.
-const notFencedYet = "has not said yet that it is fenced"
+// notFencedYet is part of the error for removing a fence before the proxy acknowledges it.
+const notFencedYet = "has not acknowledged the fence"
 
-// testProxyIdentities: an identity of a proxy writes under that proxy's name only, whichever form it has.
+// testProxyIdentities checks that a proxy, as a ServiceAccount or a user, can write only objects
+// with its name.
 func testProxyIdentities(t *testing.T, h *hub) {
 	kubetest.Must(t, rbac.InstallHub(t.Context(), h.config))
 	ns := "identities"
@@ -43,7 +44,7 @@ func testProxyIdentities(t *testing.T, h *hub) {
 	}
 	for who, c := range map[string]client.Client{"px-a": account("px-a"), "px-c": user(v1alpha1.ProxyUserPrefix + "px-c")} {
 		t.Run(who, func(t *testing.T) {
-			// The policy holds once the API server has seen it.
+			// Wait for the admission policy to take effect.
 			denied(t, c, proxyOf("px-b"), "is the identity of proxy "+who)
 			ctx := t.Context()
 			px, report, lease := proxyOf(who), reportOf(ns, who), leaseOf(who)
@@ -54,7 +55,7 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			}
 			px.Status.Boot = "boot"
 			if err := c.Status().Update(ctx, px); err != nil {
-				t.Errorf("its own status: %v", err)
+				t.Errorf("updating the proxy's status: %v", err)
 			}
 			others := []client.Object{proxyOf("px-b"), reportOf(ns, "px-b"), leaseOf("px-b")}
 			for _, o := range others {
@@ -62,17 +63,17 @@ func testProxyIdentities(t *testing.T, h *hub) {
 				kubetest.Must(t, h.API.Create(ctx, o))
 				o.SetLabels(map[string]string{"a": "b"})
 				if err := c.Update(ctx, o); !apierrors.IsForbidden(err) {
-					t.Errorf("updating another's %T: %v", o, err)
+					t.Errorf("updating another proxy's %T: got %v, want Forbidden", o, err)
 				}
 			}
 			other := proxyOf("px-b")
 			kubetest.Must(t, c.Get(ctx, client.ObjectKeyFromObject(other), other))
 			other.Status.Boot = "mine"
 			if err := c.Status().Update(ctx, other); !apierrors.IsForbidden(err) {
-				t.Errorf("another's status: %v", err)
+				t.Errorf("updating another proxy's status: got %v, want Forbidden", err)
 			}
 			if err := c.Delete(ctx, reportOf(ns, "px-b")); !apierrors.IsForbidden(err) {
-				t.Errorf("deleting another's report: %v", err)
+				t.Errorf("deleting another proxy's report: got %v, want Forbidden", err)
 			}
 			if err := c.Delete(ctx, report); err != nil {
 				t.Errorf("deleting its own report: %v", err)
@@ -82,20 +83,20 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			kubetest.Must(t, h.API.Update(ctx, px))
 			px.Spec.Fenced = nil
 			if err := h.API.Update(ctx, px.DeepCopy()); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), notFencedYet) {
-				t.Errorf("taking off a fence that the proxy has not read: %v", err)
+				t.Errorf("removing an unacknowledged fence: got %v, want Invalid", err)
 			}
 			meta.SetStatusCondition(&px.Status.Conditions, metav1.Condition{Type: "Ready", Status: metav1.ConditionFalse, Reason: "Fenced"})
 			kubetest.Must(t, h.API.Status().Update(ctx, px))
 			px.Spec.Fenced = nil
 			if err := c.Update(ctx, px); !apierrors.IsForbidden(err) {
-				t.Errorf("taking off its own fence: %v", err)
+				t.Errorf("proxy removing its fence: got %v, want Forbidden", err)
 			}
 			px.Spec.Fenced = &v1alpha1.Fence{By: "test", Reason: "test"}
 			px.Spec.Zone = "a"
 			if err := c.Update(ctx, px); err != nil {
-				t.Errorf("its own zone: %v", err)
+				t.Errorf("updating the proxy's zone: %v", err)
 			}
-			// A person is not bound.
+			// The policy does not apply to administrators.
 			for _, o := range append(others, px, lease) {
 				if err := h.API.Delete(ctx, o); err != nil {
 					t.Error(err)
@@ -103,8 +104,8 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			}
 		})
 	}
-	denied(t, user("mallory"), proxyOf("mallory"), "names no proxy")
-	denied(t, account("fairlead-manager"), leaseOf("fairlead-manager"), "can't be called fairlead-manager")
+	denied(t, user("mallory"), proxyOf("mallory"), "is not a valid proxy user name")
+	denied(t, account("fairlead-manager"), leaseOf("fairlead-manager"), "cannot be named fairlead-manager")
 }
 
 func clientOf(t *testing.T, kubeconfig string, err error) client.Client {
@@ -113,15 +114,15 @@ func clientOf(t *testing.T, kubeconfig string, err error) client.Client {
 	return kubetest.Client(t, kubetest.Config(t, kubeconfig))
 }
 
-// denied waits until a creation is forbidden with such words; until then it is tried dry.
+// waitForbidden retries a dry-run create until it fails with a Forbidden error that contains want.
 func denied(t *testing.T, c client.Client, o client.Object, words string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	err := poll.Until(ctx, 50*time.Millisecond, fmt.Sprintf("%T %s to be refused", o, o.GetName()), func(ctx context.Context) error {
+	err := poll.Until(ctx, 50*time.Millisecond, fmt.Sprintf("%T %s to be rejected", o, o.GetName()), func(ctx context.Context) error {
 		err := c.Create(ctx, o.DeepCopyObject().(client.Object), client.DryRunAll)
 		if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), words) {
-			return fmt.Errorf("it is not: %w", err)
+			return fmt.Errorf("got %w, want the admission policy's Forbidden error", err)
 		}
 		return nil
 	})

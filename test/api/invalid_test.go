@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// refusal is a spec that is refused, and what the message must say: the field, and what would be right.
+// invalidSpec is an invalid spec and the substrings expected in its error.
 type refusal struct {
 	kind, spec string
 	says       []string
@@ -47,17 +47,17 @@ func refusals() []refusal {
 		lb(`null`, "spec: Required value"),
 		lb(`{role: Queen}`, "spec.role", `"ControlPlane", "Workload"`),
 		lb(`{clusterName: `+long+`}`, "spec.clusterName", "63"),
-		lb(`{className: a, infrastructureRef: {kind: K, name: nn}}`, "spec", "className and infrastructureRef exclude each other: keep one"),
+		lb(`{className: a, infrastructureRef: {kind: K, name: nn}}`, "spec", "className and infrastructureRef are mutually exclusive"),
 		lb(`{infrastructureRef: {kind: K}}`, "spec.infrastructureRef.name", "Required"),
 		lb(`{infrastructureRef: {name: nn}}`, "spec.infrastructureRef.kind", "Required"),
 		lb(`{infrastructureRef: {kind: "", name: nn}}`, "spec.infrastructureRef.kind", "at least 1"),
 		lb(`{targetKind: {apiGroup: cluster.x-k8s.io}}`, "spec.targetKind.kind", "Required"),
-		lb(`{endpoint: {host: a.example}}`, "spec.endpoint", "host and port go together: set both, or leave both out"),
-		lb(`{endpoint: {port: 443}}`, "spec.endpoint", "host and port go together"),
-		lb(`{endpoint: {host: null, port: 443}}`, "spec.endpoint", "host and port go together"),
+		lb(`{endpoint: {host: a.example}}`, "spec.endpoint", "host and port must be set together: set both or neither"),
+		lb(`{endpoint: {port: 443}}`, "spec.endpoint", "host and port must be set together"),
+		lb(`{endpoint: {host: null, port: 443}}`, "spec.endpoint", "host and port must be set together"),
 		lb(`{endpoint: {host: "a b", port: 443}}`, "spec.endpoint.host", "DNS name, such as api.example.com, or an IP address"),
 		lb(`{endpoint: {host: a.example, port: 65536}}`, "spec.endpoint.port", "65535"),
-		lb(`{alternateEndpoints: [{host: a.example}]}`, "spec.alternateEndpoints[0]", "host and port go together"),
+		lb(`{alternateEndpoints: [{host: a.example}]}`, "spec.alternateEndpoints[0]", "host and port must be set together"),
 		lb(`{selector: {matchExpressions: [{key: a, operator: Like, values: [b]}]}}`, "spec.selector.matchExpressions[0].operator", `"In", "NotIn", "Exists", "DoesNotExist"`),
 		lb(`{selector: {matchExpressions: [{key: a, operator: In}]}}`, "spec.selector.matchExpressions[0]", "operators In and NotIn need values"),
 		lb(`{selector: {matchExpressions: [{key: a, operator: Exists, values: [b]}]}}`, "spec.selector.matchExpressions[0]", "Exists and DoesNotExist take none"),
@@ -67,17 +67,17 @@ func refusals() []refusal {
 		lb(`{ports: [{port: 80, targetPort: 70000}]}`, "spec.ports[0].targetPort", "65535"),
 		lb(`{ports: [{port: 80, protocol: ICMP}]}`, "spec.ports[0].protocol", `"TCP", "UDP", "SCTP"`),
 		lb(`{ports: [{port: 80}, {port: 80, protocol: TCP}]}`, "spec.ports[1]", "Duplicate"),
-		lb(`{ports: [{port: 80, name: a}, {port: 81, name: a}]}`, "spec.ports", "each port's name must be unique: rename one, or leave it out"),
-		lb(`{ports: [{port: 80, mode: UDP}]}`, "spec.ports[0].mode", "mode UDP goes with protocol UDP, and every other mode with protocol TCP"),
-		lb(`{ports: [{port: 80, protocol: SCTP, mode: HTTP}]}`, "spec.ports[0].mode", "every other mode with protocol TCP"),
+		lb(`{ports: [{port: 80, name: a}, {port: 81, name: a}]}`, "spec.ports", "port names must be unique"),
+		lb(`{ports: [{port: 80, mode: UDP}]}`, "spec.ports[0].mode", "mode UDP requires protocol UDP, and all other modes require protocol TCP"),
+		lb(`{ports: [{port: 80, protocol: SCTP, mode: HTTP}]}`, "spec.ports[0].mode", "all other modes require protocol TCP"),
 		lb(`{ports: [{port: 80, mode: Gopher}]}`, "spec.ports[0].mode", `"HTTPS"`),
-		lb(`{ports: [{port: 80, tls: {certificateRefs: [{name: c}]}}]}`, "spec.ports[0].tls", "tls goes with mode HTTPS or TLS"),
+		lb(`{ports: [{port: 80, tls: {certificateRefs: [{name: c}]}}]}`, "spec.ports[0].tls", "tls requires mode HTTPS or TLS"),
 		lb(`{ports: [{port: 80, mode: TLS, tls: {certificateRefs: []}}]}`, "spec.ports[0].tls.certificateRefs", "at least 1"),
 		lb(`{healthCheck: {port: 80}}`, "spec.healthCheck.type", "Required"),
 		lb(`{healthCheck: {type: Ping}}`, "spec.healthCheck.type", `"TCP", "HTTP", "HTTPS", "None"`),
 		lb(`{healthCheck: {type: HTTP, path: readyz}}`, "spec.healthCheck.path", "^/"),
-		lb(`{healthCheck: {type: TCP, path: /}}`, "spec.healthCheck.path", "path goes with type HTTP or HTTPS"),
-		lb(`{healthCheck: {type: TCP, alive: [404]}}`, "spec.healthCheck.alive", "alive goes with type HTTP or HTTPS"),
+		lb(`{healthCheck: {type: TCP, path: /}}`, "spec.healthCheck.path", "path requires type HTTP or HTTPS"),
+		lb(`{healthCheck: {type: TCP, alive: [404]}}`, "spec.healthCheck.alive", "additionalStatusCodes requires type HTTP or HTTPS"),
 		lb(`{healthCheck: {type: HTTP, alive: [99]}}`, "spec.healthCheck.alive[0]", "100"),
 		lb(`{healthCheck: {type: TCP, port: -1}}`, "spec.healthCheck.port", "1"),
 		lb(`{healthCheck: {type: TCP, interval: 1d}}`, "spec.healthCheck.interval", "interval must be a duration between 100ms and 1h, such as 2s"),
@@ -93,7 +93,7 @@ func refusals() []refusal {
 		lb(`{addresses: [192.0.2.300]}`, "spec.addresses", "addresses must be IP addresses"),
 		lb(`{ipFamilyPolicy: Both}`, "spec.ipFamilyPolicy", `"SingleStack"`),
 		lb(`{ipFamilies: [IPv5]}`, "spec.ipFamilies[0]", `"IPv4", "IPv6"`),
-		lb(`{ipFamilies: [IPv4, IPv4]}`, "spec.ipFamilies", "ipFamilies names a family twice: name each once"),
+		lb(`{ipFamilies: [IPv4, IPv4]}`, "spec.ipFamilies", "ipFamilies must not contain duplicates"),
 		lb(`{sourceRanges: [192.0.2.1]}`, "spec.sourceRanges", "sourceRanges must be CIDRs, such as 192.0.2.0/24"),
 		lb(`{sessionAffinity: Cookie}`, "spec.sessionAffinity", `"None", "ClientIP"`),
 		lb(`{sessionAffinityTimeout: 25h}`, "spec.sessionAffinityTimeout", "between 1s and 24h, such as 3h"),
@@ -104,7 +104,7 @@ func refusals() []refusal {
 		lb(`{drainTimeout: 9999999999h}`, "spec.drainTimeout", "between 0s and 720h"),
 		lb(`{idleTimeout: forever}`, "spec.idleTimeout", "idleTimeout must be a duration between 0s and 720h, such as 1h"),
 		old(`{drainTimeout: 1d}`, "spec.drainTimeout", "drainTimeout must be a duration between 0s and 720h, such as 5m"),
-		old(`{endpoint: {host: a.example}}`, "spec.endpoint", "host and port go together"),
+		old(`{endpoint: {host: a.example}}`, "spec.endpoint", "host and port must be set together"),
 
 		tg(`{targets: [{name: a}]}`, "spec.targets[0].uid", "Required"),
 		tg(`{targets: [{name: "", uid: u}]}`, "spec.targets[0].name", "at least 1"),
@@ -125,22 +125,22 @@ func refusals() []refusal {
 		class(`{infrastructureTemplate: {kind: K}}`, "spec.infrastructureTemplate.name", "Required"),
 		class(`{hooksOnly: {}}`, "spec.hooksOnly.infrastructureRef", "Required"),
 		class(`{proxy: {pool: edge}, defaults: {drainTimeout: 1d}}`, "spec.defaults.drainTimeout", "drainTimeout must be a duration"),
-		class(`{proxy: {pool: edge}, defaults: {healthCheck: {type: TCP, path: /}}}`, "spec.defaults.healthCheck.path", "path goes with type"),
+		class(`{proxy: {pool: edge}, defaults: {healthCheck: {type: TCP, path: /}}}`, "spec.defaults.healthCheck.path", "path requires type"),
 
 		pool(`null`, "spec", "Required"),
 		pool(`{}`, "spec", "set exactly one of ranges and proxyHosts"),
 		pool(`{ranges: [192.0.2.0/26], proxyHosts: {pool: edge, ports: 1-2}}`, "spec", "set exactly one of ranges and proxyHosts"),
 		pool(`{ranges: []}`, "spec.ranges", "at least 1"),
-		pool(`{ranges: [192.0.2.1]}`, "spec.ranges", "each of ranges must be a CIDR, such as 192.0.2.0/26, or two addresses of one family, such as 192.0.2.128-192.0.2.140"),
+		pool(`{ranges: [192.0.2.1]}`, "spec.ranges", "each range must be a CIDR, such as 192.0.2.0/26, or two addresses of one family, such as 192.0.2.128-192.0.2.140"),
 		pool(`{ranges: [192.0.2.1-fd00::1]}`, "spec.ranges", "two addresses of one family"),
 		pool(`{ranges: [192.0.2.0/33]}`, "spec.ranges", "must be a CIDR"),
 		pool(`{proxyHosts: {pool: edge, ports: 100-99}}`, "spec.proxyHosts.ports", "ports must be a range within 1 to 65535, such as 20000-29999"),
 		pool(`{proxyHosts: {pool: edge, ports: all}}`, "spec.proxyHosts.ports", "such as 20000-29999"),
 		pool(`{proxyHosts: {pool: edge, ports: 1-70000}}`, "spec.proxyHosts.ports", "65535"),
-		pool(`{proxyHosts: {pool: Edge_1, ports: 1-2}}`, "spec.proxyHosts.pool", "pool must have lower-case letters, digits, hyphens and dots"),
-		pool(`{proxyHosts: {pool: edge, ports: 1-2}, granularity: Address}`, "spec", "proxyHosts are granted by port: leave granularity out, or set Port"),
-		pool(`{proxyHosts: {pool: edge, ports: 1-2}, share: Namespace}`, "spec", "ports are granted to all whom use admits: leave share out, or set Any"),
-		pool(`{ranges: [192.0.2.0/26], granularity: Port, share: None}`, "spec", "leave share out, or set Any"),
+		pool(`{proxyHosts: {pool: Edge_1, ports: 1-2}}`, "spec.proxyHosts.pool", "pool must consist of lowercase letters, digits, hyphens and dots"),
+		pool(`{proxyHosts: {pool: edge, ports: 1-2}, granularity: Address}`, "spec", "granularity must be Port or unset when proxyHosts is set"),
+		pool(`{proxyHosts: {pool: edge, ports: 1-2}, share: Namespace}`, "spec", "with Port granularity or proxyHosts, sharingPolicy must be Any or unset"),
+		pool(`{ranges: [192.0.2.0/26], granularity: Port, share: None}`, "spec", "sharingPolicy must be Any or unset"),
 		pool(`{ranges: [192.0.2.0/26], granularity: Bit}`, "spec.granularity", `"Address", "Port"`),
 		pool(`{ranges: [192.0.2.0/26], share: Never}`, "spec.share", `"None", "Namespace", "Any"`),
 		pool(`{ranges: [192.0.2.0/26], perTenant: -1}`, "spec.perTenant", "0"),
@@ -154,7 +154,7 @@ func refusals() []refusal {
 		address(`{address: 192.0.2.1, pool: p, phase: Granted, holders: [{namespace: aa, name: bb, ports: ["80"]}]}`, "spec.holders[0].ports[0]", "TCP|UDP|SCTP"),
 		address(`{address: 192.0.2.1, pool: p, phase: Granted, releasingSince: yesterday}`, "spec.releasingSince", "must be a time, such as 2026-01-02T03:04:05Z"),
 
-		tenant(`{namespace: Prod}`, "spec.namespace", "namespace must be a namespace's name: lower-case letters, digits and hyphens, such as prod-eu"),
+		tenant(`{namespace: Prod}`, "spec.namespace", "namespace must be a DNS label: lowercase letters, digits and hyphens, such as prod-eu"),
 		tenant(`{targetCIDRs: [10.1.0.4]}`, "spec.targetCIDRs", "targetCIDRs must be CIDRs, such as 10.1.0.0/16"),
 		tenant(`{classes: [a, a]}`, "spec.classes[1]", "Duplicate"),
 		tenant(`{quota: {loadBalancers: -1}}`, "spec.quota.loadBalancers", "0"),
@@ -169,11 +169,11 @@ func refusals() []refusal {
 		external(`{clusterUID: ""}`, "spec.clusterUID", "at least 1"),
 		endpoint(`null`, "spec: Required value"),
 		endpoint(`{host: a.example, port: 6443, type: apiserver}`, "spec.cluster", "Required"),
-		endpoint(`{cluster: a, port: 6443, type: apiserver}`, "spec", "host and port go together: set both, or leave both out for serviceRef"),
-		endpoint(`{cluster: a, host: a.example, type: apiserver}`, "spec", "host and port go together"),
-		endpoint(`{cluster: a, type: apiserver}`, "spec", "host and port, or serviceRef, must say where the cluster is reached"),
-		endpoint(`{cluster: a, host: a.example, port: 6443, serviceRef: {name: api}, type: apiserver}`, "spec", "host and port, and serviceRef, exclude each other: keep one of the two"),
-		endpoint(`{cluster: a, host: a.example, serviceRef: {name: api}, type: apiserver}`, "spec", "host and port go together", "exclude each other"),
+		endpoint(`{cluster: a, port: 6443, type: apiserver}`, "spec", "host and port must be set together: set both, or use serviceRef instead"),
+		endpoint(`{cluster: a, host: a.example, type: apiserver}`, "spec", "host and port must be set together"),
+		endpoint(`{cluster: a, type: apiserver}`, "spec", "either host and port or serviceRef is required"),
+		endpoint(`{cluster: a, host: a.example, port: 6443, serviceRef: {name: api}, type: apiserver}`, "spec", "host/port and serviceRef are mutually exclusive"),
+		endpoint(`{cluster: a, host: a.example, serviceRef: {name: api}, type: apiserver}`, "spec", "host and port must be set together", "are mutually exclusive"),
 		endpoint(`{cluster: a, serviceRef: {port: 6443}, type: apiserver}`, "spec.serviceRef.name", "Required"),
 		endpoint(`{cluster: a, serviceRef: {name: ""}, type: apiserver}`, "spec.serviceRef.name", "at least 1"),
 		endpoint(`{cluster: a, serviceRef: {name: `+long+`}, type: apiserver}`, "spec.serviceRef.name", "63"),
@@ -204,28 +204,28 @@ func testRefusals(t *testing.T, h *hub) {
 func checkRefused(t *testing.T, err error, says ...string) {
 	t.Helper()
 	if !apierrors.IsInvalid(err) {
-		t.Fatalf("not refused as invalid: %v", err)
+		t.Fatalf("got %v, want an Invalid error", err)
 	}
 	for _, s := range says {
 		if !strings.Contains(err.Error(), s) {
-			t.Errorf("the message doesn't say %q: %v", s, err)
+			t.Errorf("error does not contain %q: %v", s, err)
 		}
 	}
 }
 
-// namesRefused are manifests whose names are refused, and in which words.
+// invalidNames maps manifests with invalid names to the expected error.
 func namesRefused() map[string]string {
 	return map[string]string{
-		"apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: " + long + "}\nspec: {}":     "metadata.name must have 63 characters at most, for it is also a label value: choose a shorter one",
-		"apiVersion: cluster.x-k8s.io/v1alpha4\nkind: LoadBalancer\nmetadata: {name: " + long + "}\nspec: {}":    "metadata.name must have 63 characters at most",
-		"apiVersion: fairlead.dev/v1alpha1\nkind: Proxy\nmetadata: {name: " + long + "}\nspec: {pool: p}":        "metadata.name must have 63 characters at most",
-		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: " + long + "}\nspec: {namespace: ns}": "metadata.name must have 63 characters at most",
-		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}\nspec: {}":                   "metadata.name must have no dots, for it becomes a namespace: choose another, or set spec.namespace",
-		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}":                             "metadata.name must have no dots",
+		"apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: " + long + "}\nspec: {}":     "metadata.name must be at most 63 characters because it is used as a label value",
+		"apiVersion: cluster.x-k8s.io/v1alpha4\nkind: LoadBalancer\nmetadata: {name: " + long + "}\nspec: {}":    "metadata.name must be at most 63 characters",
+		"apiVersion: fairlead.dev/v1alpha1\nkind: Proxy\nmetadata: {name: " + long + "}\nspec: {pool: p}":        "metadata.name must be at most 63 characters",
+		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: " + long + "}\nspec: {namespace: ns}": "metadata.name must be at most 63 characters",
+		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}\nspec: {}":                   "metadata.name must not contain dots unless spec.namespace is set",
+		"apiVersion: fairlead.dev/v1alpha1\nkind: Tenant\nmetadata: {name: prod.eu}":                             "metadata.name must not contain dots",
 	}
 }
 
-// Names that would break a label or a namespace are refused.
+// testNames checks that names are rejected if they cannot be used as a label value or namespace.
 func testNames(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	for manifest, says := range namesRefused() {
@@ -243,7 +243,7 @@ func testNames(t *testing.T, h *hub) {
 	}
 }
 
-// repeat is a list of n items, made by f.
+// repeat returns a list of n items generated by f.
 func repeat(n int, f func(i int) any) []any {
 	out := make([]any, n)
 	for i := range out {
@@ -252,7 +252,7 @@ func repeat(n int, f func(i int) any) []any {
 	return out
 }
 
-// Each list and map has an end, so that no tenant fills the caches of the others.
+// testSizeLimits checks the list limits that keep a tenant from filling shared caches.
 func testAbsurdSizes(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	ip := func(i int) any { return fmt.Sprintf("10.%d.%d.%d", i>>16, i>>8&255, i&255) }
@@ -277,7 +277,7 @@ func testAbsurdSizes(t *testing.T, h *hub) {
 			u.Object["spec"] = map[string]any{test.path: test.value}
 			_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
 			checkRefused(t, err, "spec."+test.path, "must have at most")
-			// One less is taken: the bound is where it is said to be, and CEL's cost fits there.
+			// A list of exactly the maximum size must be accepted and fit the CEL cost budget.
 			u.Object["spec"] = map[string]any{test.path: test.value.([]any)[1:]}
 			if _, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil {
 				t.Error(err)

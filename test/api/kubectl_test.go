@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// What kubectl get prints.
+// testTables checks the printer columns of kubectl get.
 func testTables(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	for _, u := range fullObjects(t) {
@@ -74,7 +74,7 @@ func testTables(t *testing.T, h *hub) {
 	}
 }
 
-// squeeze makes each run of blanks one, and drops empty lines.
+// squeeze collapses whitespace and drops empty lines.
 func squeeze(s string) string {
 	var lines []string
 	for l := range strings.Lines(s) {
@@ -85,7 +85,7 @@ func squeeze(s string) string {
 	return strings.Join(lines, "\n")
 }
 
-// table asks for the table that kubectl get prints; without the age, which must be last.
+// table returns the kubectl get table without the AGE column, which must be last.
 func (h *hub) table(t *testing.T, path string) string {
 	t.Helper()
 	cfg := rest.CopyConfig(h.config)
@@ -122,7 +122,7 @@ func (h *hub) table(t *testing.T, path string) string {
 	return strings.Join(lines, "\n")
 }
 
-// Short names, and kubectl get fairlead.
+// testShortNames checks the short names and the fairlead category.
 func testShortNames(t *testing.T, h *hub) {
 	client, err := discovery.NewDiscoveryClientForConfig(h.config)
 	if err != nil {

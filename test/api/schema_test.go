@@ -50,8 +50,7 @@ func walk(path string, s *apiextensionsv1.JSONSchemaProps, f func(string, *apiex
 	}
 }
 
-// Whatever a tenant writes is held by the caches of all proxies and managers, so
-// no value may be without a bound.
+// All proxies and managers cache tenant objects, so every field needs a size limit.
 func TestEverythingIsBounded(t *testing.T) {
 	eachSchema(t, func(path string, s *apiextensionsv1.JSONSchemaProps) {
 		switch {

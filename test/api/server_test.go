@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// hub is an API server with our kinds.
+// hub is an API server with the Fairlead CRDs.
 type hub struct {
 	*kubetest.Cluster
 	config *rest.Config
@@ -25,7 +25,7 @@ type hub struct {
 	mapper meta.RESTMapper
 }
 
-// TestOnServer runs all tests that need an API server, on one.
+// TestOnServer runs its subtests against one shared API server.
 func TestOnServer(t *testing.T) {
 	h := startHub(t)
 	for _, test := range []struct {
@@ -36,10 +36,10 @@ func TestOnServer(t *testing.T) {
 		{"proposal fields", testProposalFields},
 		{"nulls", testNulls},
 		{"every field", testFullObjects},
-		{"refusals", testRefusals},
+		{"invalid specs", testRefusals},
 		{"names", testNames},
 		{"every bound", testEveryBound},
-		{"absurd sizes", testAbsurdSizes},
+		{"size limits", testAbsurdSizes},
 		{"costliest ports", testCostliestPorts},
 		{"immutability", testImmutability},
 		{"defaults", testDefaults},
@@ -49,9 +49,9 @@ func TestOnServer(t *testing.T) {
 		{"short names", testShortNames},
 		{"docs", testDocs},
 		{"status and explain", testCLI},
-		{"people have roles", testPeople},
-		{"people have roles of providers", testPeopleOfProviders},
-		{"proxies have identities of their own", testProxyIdentities},
+		{"user roles", testPeople},
+		{"provider roles", testPeopleOfProviders},
+		{"proxy identities", testProxyIdentities},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
 	}
@@ -66,10 +66,10 @@ func startHub(t *testing.T) *hub {
 	return &hub{Cluster: c, config: c.RESTConfig(), raw: dynamic.NewForConfigOrDie(c.RESTConfig()), mapper: mapper}
 }
 
-// testEnd is a context for cleanups, which run after the test's own has ended.
+// cleanupContext returns a context for cleanup functions, which run after t.Context is canceled.
 func testEnd(t *testing.T) context.Context { return context.WithoutCancel(t.Context()) }
 
-// namespace makes a new one.
+// namespace creates a namespace and returns its name.
 func (h *hub) namespace(t *testing.T) string {
 	t.Helper()
 	n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}}
@@ -77,7 +77,7 @@ func (h *hub) namespace(t *testing.T) string {
 	return n.Name
 }
 
-// resource is where u belongs, in that namespace if it is of a namespaced kind.
+// resource returns a client for u's kind. It ignores namespace for cluster-scoped kinds.
 func (h *hub) resource(t *testing.T, u *unstructured.Unstructured, namespace string) dynamic.ResourceInterface {
 	t.Helper()
 	gvk := u.GroupVersionKind()
@@ -89,13 +89,13 @@ func (h *hub) resource(t *testing.T, u *unstructured.Unstructured, namespace str
 	return h.raw.Resource(m.Resource).Namespace(namespace)
 }
 
-// get reads an object as each Go client does.
+// get reads an object with the typed client.
 func (h *hub) get(t *testing.T, namespace, name string, into client.Object) {
 	t.Helper()
 	kubetest.Must(t, h.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, into))
 }
 
-// parseAll reads manifests that --- separates.
+// parseAll parses a multi-document YAML string.
 func parseAll(t *testing.T, text string) []*unstructured.Unstructured {
 	t.Helper()
 	var out []*unstructured.Unstructured

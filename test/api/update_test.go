@@ -17,10 +17,10 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// change is one of an object that is there, and what its refusal says; empty: it is taken.
+// change is a spec update and its expected error, which is empty if the update is allowed.
 type change struct{ name, kind, before, after, says string }
 
-// changes are of what may not change once it is there, and of what may.
+// changes returns updates of mutable and immutable fields.
 func changes() []change {
 	return []change{
 		{"class filled in", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{}`, `{className: a}`, ""},
@@ -34,23 +34,23 @@ func changes() []change {
 		{"endpoint changed", "cluster.x-k8s.io/v1beta1 ClusterEndpoint", `{cluster: a, host: a.example, port: 1, type: apiserver}`, `{cluster: a, host: "fd00::7", port: 2, type: ExternalControlPlaneEndpoint, primary: true}`, ""},
 		{"host exchanged for a Service", "cluster.x-k8s.io/v1beta1 ClusterEndpoint", `{cluster: a, host: a.example, port: 1, type: apiserver}`, `{cluster: a, serviceRef: {name: api}, type: apiserver}`, ""},
 		{"Service changed", "cluster.x-k8s.io/v1beta1 ClusterEndpoint", `{cluster: a, serviceRef: {name: api}, type: apiserver}`, `{cluster: a, serviceRef: {name: other, port: https}, type: apiserver}`, ""},
-		{"host beside a Service", "cluster.x-k8s.io/v1beta1 ClusterEndpoint", `{cluster: a, serviceRef: {name: api, port: 6443}, type: apiserver}`, `{cluster: a, host: a.example, port: 1, serviceRef: {name: api, port: 6443}, type: apiserver}`, "exclude each other: keep one of the two"},
+		{"host added to serviceRef", "cluster.x-k8s.io/v1beta1 ClusterEndpoint", `{cluster: a, serviceRef: {name: api, port: 6443}, type: apiserver}`, `{cluster: a, host: a.example, port: 1, serviceRef: {name: api, port: 6443}, type: apiserver}`, "are mutually exclusive"},
 		{"granularity changed", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/26], granularity: Port}`, "granularity is immutable: create another pool"},
 		{"granularity removed", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26], granularity: Port}`, `{ranges: [192.0.2.0/26]}`, "granularity is immutable"},
-		{"granularity written out", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/26], granularity: Address}`, ""},
-		{"ranges exchanged for hosts", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{proxyHosts: {pool: edge, ports: 1-2}}`, "ranges and proxyHosts can't be exchanged: create another pool"},
+		{"granularity set to its default", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/26], granularity: Address}`, ""},
+		{"ranges exchanged for hosts", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{proxyHosts: {pool: edge, ports: 1-2}}`, "cannot switch between ranges and proxyHosts: create another pool"},
 		{"pool of hosts changed", "fairlead.dev/v1alpha1 AddressPool", `{proxyHosts: {pool: edge, ports: 1-2}}`, `{proxyHosts: {pool: core, ports: 1-2}}`, "pool is immutable: create another AddressPool"},
 		{"ranges changed", "fairlead.dev/v1alpha1 AddressPool", `{ranges: [192.0.2.0/26]}`, `{ranges: [192.0.2.0/25]}`, ""},
-		{"load balancer of others changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: b}}}`, "spec.hooksOnly.infrastructureRef: Invalid value: infrastructureRef is immutable: create another LoadBalancerClass"},
-		{"load balancer of others taken away", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{proxy: {pool: edge}, addressPools: [public]}`, "hooksOnly can't be taken away"},
-		{"load balancer of others, another group", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {apiGroup: g.example, kind: K, name: a}}}`, "infrastructureRef is immutable"},
-		{"a Service exchanged for others", "fairlead.dev/v1alpha1 LoadBalancerClass", `{service: {type: ClusterIP}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, ""},
-		{"defaults beside others changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: a}}, defaults: {drainTimeout: 1m}}`, ""},
+		{"hooksOnly name changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: b}}}`, "spec.hooksOnly.infrastructureRef: Invalid value: infrastructureRef is immutable: create another LoadBalancerClass"},
+		{"hooksOnly removed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{proxy: {pool: edge}, addressPools: [public]}`, "hooksOnly cannot be removed"},
+		{"hooksOnly group changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {apiGroup: g.example, kind: K, name: a}}}`, "infrastructureRef is immutable"},
+		{"service replaced by hooksOnly", "fairlead.dev/v1alpha1 LoadBalancerClass", `{service: {type: ClusterIP}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, ""},
+		{"defaults of a hooksOnly class changed", "fairlead.dev/v1alpha1 LoadBalancerClass", `{hooksOnly: {infrastructureRef: {kind: K, name: a}}}`, `{hooksOnly: {infrastructureRef: {kind: K, name: a}}, defaults: {drainTimeout: 1m}}`, ""},
 		{"namespace changed", "fairlead.dev/v1alpha1 Tenant", `{namespace: one}`, `{namespace: two}`, "spec.namespace is immutable: create another Tenant"},
 		{"namespace set", "fairlead.dev/v1alpha1 Tenant", `{}`, `{namespace: two}`, "spec.namespace is immutable"},
 		{"namespace removed", "fairlead.dev/v1alpha1 Tenant", `{namespace: one}`, `{}`, "spec.namespace is immutable"},
 		{"spec with the namespace removed", "fairlead.dev/v1alpha1 Tenant", `{namespace: one}`, `null`, "spec.namespace is immutable"},
-		{"namespace written out", "fairlead.dev/v1alpha1 Tenant", `{}`, `{namespace: subject}`, ""},
+		{"namespace set to its default", "fairlead.dev/v1alpha1 Tenant", `{}`, `{namespace: subject}`, ""},
 		{"pool changed", "fairlead.dev/v1alpha1 Proxy", `{pool: edge}`, `{pool: core}`, "pool is immutable: delete the Proxy"},
 		{"zone changed", "fairlead.dev/v1alpha1 Proxy", `{pool: edge, zone: a}`, `{pool: edge, zone: b}`, ""},
 		{"address changed", "fairlead.dev/v1alpha1 Address", `{address: 192.0.2.1, pool: p, phase: Granted}`, `{address: 192.0.2.2, pool: p, phase: Granted}`, "address is immutable"},
@@ -58,7 +58,6 @@ func changes() []change {
 	}
 }
 
-// What may not change once it is there, and what may.
 func testImmutability(t *testing.T, h *hub) {
 	for _, test := range changes() {
 		t.Run(test.name, func(t *testing.T) {
@@ -82,8 +81,8 @@ func testImmutability(t *testing.T, h *hub) {
 	}
 }
 
-// The server fills in a port's protocol and nothing else: all other defaults are
-// inputs of build, so that a class's change reaches who left a field out.
+// testDefaults checks that the API server defaults only a port's protocol. Other defaults are not
+// stored, so that changes to a class affect existing LoadBalancers.
 func testDefaults(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	h.createWithStatus(t, namespace, kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1alpha4\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {ports: [{port: 80}], healthCheck: {type: TCP}, machineHooks: {}, endpoint: {}, selector: {}}"))
@@ -98,7 +97,7 @@ func testDefaults(t *testing.T, h *hub) {
 	})
 }
 
-// Unknown fields are told of, not swallowed: kubectl asks for strict validation.
+// testUnknownFields checks that strict validation, which kubectl uses, rejects unknown fields.
 func testUnknownFields(t *testing.T, h *hub) {
 	u := kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}\nspec: {portz: []}")
 	_, err := h.resource(t, u, h.namespace(t)).Create(t.Context(), u, metav1.CreateOptions{FieldValidation: metav1.FieldValidationStrict})
@@ -107,7 +106,7 @@ func testUnknownFields(t *testing.T, h *hub) {
 	}
 }
 
-// A value that Go can't decode is refused whichever way it comes.
+// testWritePaths checks that every write method rejects values that Go cannot decode.
 func testWritePaths(t *testing.T, h *hub) {
 	for _, version := range []string{"v1beta1", "v1alpha4"} {
 		for _, test := range []struct {
@@ -127,7 +126,7 @@ func testWritePaths(t *testing.T, h *hub) {
 			for how, write := range writes(u, strings.Split(test.field, "."), test.value, test.sub) {
 				t.Run(version+" "+test.field+" by "+how, func(t *testing.T) {
 					if err := write(t.Context(), r); !apierrors.IsInvalid(err) && !apierrors.IsBadRequest(err) && !isTypeError(err) {
-						t.Errorf("not refused: %v", err)
+						t.Errorf("got %v, want a validation error", err)
 					}
 				})
 			}
@@ -135,14 +134,15 @@ func testWritePaths(t *testing.T, h *hub) {
 	}
 }
 
-// isTypeError: server-side apply refuses what isn't of the schema's type with a plain error.
+// isTypeError reports whether err is the untyped error that server-side apply returns for a type
+// mismatch.
 func isTypeError(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "failed to create typed patch object")
 }
 
 type write = func(context.Context, dynamic.ResourceInterface) error
 
-// writes are the ways to set a field of u, or of a subresource.
+// writes returns one function per write method that sets a field of u or its subresource.
 func writes(u *unstructured.Unstructured, field []string, value any, sub []string) map[string]write {
 	changed := u.DeepCopy()
 	if err := unstructured.SetNestedField(changed.Object, value, field...); err != nil {
@@ -185,14 +185,13 @@ func writes(u *unstructured.Unstructured, field []string, value any, sub []strin
 	return out
 }
 
-// The old version is the new one under another name.
 func TestVersionsAreOneSchema(t *testing.T) {
 	for _, d := range definitions(t) {
 		if d.Spec.Names.Kind != "LoadBalancer" {
 			continue
 		}
 		if len(d.Spec.Versions) != 2 {
-			t.Fatalf("%d versions", len(d.Spec.Versions))
+			t.Fatalf("got %d versions, want 2", len(d.Spec.Versions))
 		}
 		a, b := d.Spec.Versions[0], d.Spec.Versions[1]
 		if a.Name != "v1beta1" || !a.Storage || b.Name != "v1alpha4" || b.Storage || !b.Served || b.Deprecated {

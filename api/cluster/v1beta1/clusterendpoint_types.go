@@ -5,7 +5,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// ClusterEndpointType is the function that an endpoint serves. The two that there are mean the same.
+// ClusterEndpointType is the purpose of an endpoint. The two values are equivalent.
 //
 // +kubebuilder:validation:Enum=apiserver;ExternalControlPlaneEndpoint
 type ClusterEndpointType string
@@ -15,18 +15,18 @@ const (
 	ClusterEndpointExternalControlPlane ClusterEndpointType = "ExternalControlPlaneEndpoint"
 )
 
-// ClusterEndpointSpec says: this host and port, or those of this Service, reach that cluster.
+// ClusterEndpointSpec defines a cluster's endpoint, either as a host and port or as a Service.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.host) == has(self.port)",message="host and port go together: set both, or leave both out for serviceRef"
-// +kubebuilder:validation:XValidation:rule="has(self.host) || has(self.port) || has(self.serviceRef)",message="host and port, or serviceRef, must say where the cluster is reached: set one of the two"
-// +kubebuilder:validation:XValidation:rule="!has(self.serviceRef) || !has(self.host) && !has(self.port)",message="host and port, and serviceRef, exclude each other: keep one of the two"
+// +kubebuilder:validation:XValidation:rule="has(self.host) == has(self.port)",message="host and port must be set together: set both, or use serviceRef instead"
+// +kubebuilder:validation:XValidation:rule="has(self.host) || has(self.port) || has(self.serviceRef)",message="either host and port or serviceRef is required"
+// +kubebuilder:validation:XValidation:rule="!has(self.serviceRef) || !has(self.host) && !has(self.port)",message="host/port and serviceRef are mutually exclusive"
 type ClusterEndpointSpec struct {
-	// Cluster API Cluster of the same namespace. Immutable.
+	// cluster is the name of a Cluster API Cluster in the same namespace. It is immutable.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="cluster is immutable: delete the ClusterEndpoint, and create one for the other Cluster"
 	Cluster string `json:"cluster"`
-	// A DNS name or an IP address.
+	// host is a DNS name or an IP address.
 	// +optional
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
@@ -36,29 +36,33 @@ type ClusterEndpointSpec struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	Port int32 `json:"port,omitempty"`
-	// Service that has host and port, in place of these, as that of a control plane which runs as Pods.
+	// serviceRef takes the host and port from a Service, for example for a control plane that runs as
+	// Pods. It is mutually exclusive with host and port.
 	// +optional
 	ServiceRef *ServiceReference   `json:"serviceRef,omitempty"`
 	Type       ClusterEndpointType `json:"type"`
-	// Of several for one Cluster, the one that the Cluster shows. A lone one is it anyway.
+	// primary selects the ClusterEndpoint to copy to the Cluster if there are several. A Cluster's
+	// only ClusterEndpoint is always primary.
 	// +optional
 	Primary bool `json:"primary,omitempty"`
 }
 
-// ServiceReference names a Service of the same namespace, of type LoadBalancer or ClusterIP.
+// ServiceReference refers to a LoadBalancer or ClusterIP Service in the same namespace.
 type ServiceReference struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Name string `json:"name"`
-	// Name or number of one of its TCP ports. Where it has one alone, that.
+	// port is the name or number of a TCP port of the Service. It can be omitted if there is only
+	// one.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="type(self) == int ? self >= 1 && self <= 65535 : self != '' && self.size() <= 63",message="port must be the name of one of the Service's ports, or its number, from 1 to 65535"
 	Port *intstr.IntOrString `json:"port,omitempty"`
 }
 
-// ClusterEndpointStatus is what became of it.
+// ClusterEndpointStatus is the observed state of a ClusterEndpoint.
 type ClusterEndpointStatus struct {
-	// Where the Service of spec.serviceRef is reached now. Empty: nowhere yet, or there is no serviceRef.
+	// host is the current address of the Service in spec.serviceRef. It is empty if serviceRef is
+	// unset or the Service has no address yet.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Host string `json:"host,omitempty"`
@@ -71,60 +75,72 @@ type ClusterEndpointStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Conditions of a ClusterEndpoint, and their reasons. Each comment says what the user does.
+// Condition types and reasons of a ClusterEndpoint.
 const (
-	// ConditionSurfaced: its Cluster has this host and port in spec.controlPlaneEndpoint.
+	// ConditionSurfaced is true if the Cluster's spec.controlPlaneEndpoint has this host and port.
 	ConditionSurfaced = "Surfaced"
-	// ConditionInfraClusterTold: the Cluster's InfraCluster has it too, where that needs to be told; of the primary alone.
+	// ConditionInfraClusterSynced is true if the endpoint was copied to an InfraCluster that requires
+	// it. It is set only on the primary ClusterEndpoint.
 	ConditionInfraClusterTold = "InfraClusterTold"
 
-	// ReasonSurfaced asks nothing of anybody.
+	// ReasonSurfaced indicates success.
 	ReasonSurfaced = "Surfaced"
-	// ReasonNotPrimary: another ClusterEndpoint of the Cluster is primary; nothing to do, unless this one is meant.
+	// ReasonNotPrimary: another ClusterEndpoint is the Cluster's primary; no action is needed unless
+	// the Cluster should use this one.
 	ReasonNotPrimary = "NotPrimary"
-	// ReasonNoPrimary: there are several, and not just one says that it is primary; set spec.primary on one.
+	// ReasonNoPrimary: the Cluster has several ClusterEndpoints and no unique primary; set
+	// spec.primary on exactly one.
 	ReasonNoPrimary = "NoPrimary"
-	// ReasonEndpointConflict: the Cluster has another endpoint that is in use; make them the same, or accept this one with
-	// the annotation fairlead.dev/accept-endpoint of the Cluster.
+	// ReasonEndpointConflict: the Cluster already uses a different endpoint; make them match, or
+	// accept this one with the fairlead.dev/accept-endpoint annotation on the Cluster.
 	ReasonEndpointConflict = "EndpointConflict"
-	// ReasonEndpointIncomplete: the Cluster's spec.controlPlaneEndpoint has a host or a port of another; set both, or neither.
+	// ReasonEndpointIncomplete: the Cluster's spec.controlPlaneEndpoint has only a host or only a
+	// port, which differs from this endpoint; set both or neither.
 	ReasonEndpointIncomplete = "EndpointIncomplete"
-	// ReasonLegacyEndpoint: it mirrors what the InfraCluster says in its own spec.controlPlaneEndpoint, a way that is to end;
-	// have its provider make a ClusterEndpoint, or make one.
+	// ReasonLegacyEndpoint: the endpoint comes from the InfraCluster's spec.controlPlaneEndpoint,
+	// which is deprecated; create a ClusterEndpoint, or have the provider create one.
 	ReasonLegacyEndpoint = "LegacyEndpoint"
-	// ReasonInfraCompetes: the InfraCluster makes an endpoint of its own; switch that off in the field that the message names.
+	// ReasonInfraManagesEndpoint: the InfraCluster provisions its own endpoint; disable that with the
+	// field in the message.
 	ReasonInfraCompetes = "InfraCompetes"
-	// ReasonInfraDiffers: the InfraCluster has another endpoint; make them the same.
+	// ReasonInfraEndpointMismatch: the InfraCluster has a different endpoint; make them match.
 	ReasonInfraDiffers = "InfraDiffers"
-	// ReasonInfraNotFound: the InfraCluster is to be told, and isn't there yet or can't be read; create it, or wait.
+	// ReasonInfraNotFound: the InfraCluster that needs the endpoint is missing or cannot be read;
+	// create it, or wait.
 	ReasonInfraNotFound = "InfraNotFound"
-	// ReasonClusterNotFound: there is no such Cluster in the namespace; create it, or delete the ClusterEndpoint.
+	// ReasonClusterNotFound: the Cluster does not exist in this namespace; create it, or delete the
+	// ClusterEndpoint.
 	ReasonClusterNotFound = "ClusterNotFound"
-	// ReasonServiceNotFound: the namespace has no such Service, or it is being deleted; create it, or name another in spec.serviceRef.
+	// ReasonServiceNotFound: the Service does not exist or is being deleted; create it, or change
+	// spec.serviceRef.
 	ReasonServiceNotFound = "ServiceNotFound"
-	// ReasonServicePending: the Service has no address yet; wait for whoever gives it one, or see to its class and its events.
+	// ReasonServicePending: the Service has no address yet; wait, or check its load balancer class
+	// and events.
 	ReasonServicePending = "ServicePending"
-	// ReasonServicePortNotFound: the Service has no such TCP port, or several and none is named; name one in spec.serviceRef.port.
+	// ReasonServicePortNotFound: the Service's TCP port is missing or ambiguous; select one in
+	// spec.serviceRef.port.
 	ReasonServicePortNotFound = "ServicePortNotFound"
-	// ReasonServiceNotSupported: the Service has no address of its own; make it one of type LoadBalancer, or set host and port.
+	// ReasonServiceNotSupported: this type of Service has no usable address; use type LoadBalancer,
+	// or set host and port.
 	ReasonServiceNotSupported = "ServiceNotSupported"
 )
 
 const (
-	// ClusterNameLabel is Cluster API's, on all that is a Cluster's.
+	// ClusterNameLabel is the Cluster API label for objects that belong to a Cluster.
 	ClusterNameLabel = "cluster.x-k8s.io/cluster-name"
-	// GeneratedFromAnnotation marks a ClusterEndpoint that mirrors its Cluster, made where nobody made one; its value is the
-	// kind that the endpoint came from. Without the annotation it is somebody's own.
+	// GeneratedFromAnnotation marks a ClusterEndpoint that Fairlead generated because the Cluster had
+	// none. The value is the kind of the object that supplied the endpoint.
 	GeneratedFromAnnotation = "fairlead.dev/generated-from"
-	// GeneratedForAnnotation on one that is generated is the UID of the Cluster that it mirrors: another Cluster that gets the
-	// name later is given nothing of it.
+	// GeneratedForAnnotation holds the UID of the Cluster that a ClusterEndpoint was generated for,
+	// so that a later Cluster with the same name does not inherit the endpoint.
 	GeneratedForAnnotation = "fairlead.dev/generated-for"
-	// AcceptEndpointAnnotation on a Cluster says, as host:port, which endpoint is meant though another is in use.
+	// AcceptEndpointAnnotation on a Cluster allows the given host:port to replace an endpoint that is
+	// in use.
 	AcceptEndpointAnnotation = "fairlead.dev/accept-endpoint"
 )
 
-// ClusterEndpoint is an endpoint of a Cluster API Cluster, as the proposal for flexible managed endpoints has it. It surfaces
-// on Cluster.spec.controlPlaneEndpoint, and takes precedence over what an InfraCluster says.
+// ClusterEndpoint is an API server endpoint of a Cluster API Cluster. Fairlead copies it to the
+// Cluster's spec.controlPlaneEndpoint. It takes precedence over the InfraCluster's endpoint.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status

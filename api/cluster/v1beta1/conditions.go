@@ -1,80 +1,105 @@
 package v1beta1
 
-// Conditions of a LoadBalancer. Each carries the generation that it speaks of.
+// Condition types of a LoadBalancer. Each condition sets observedGeneration.
 const (
-	// ConditionAccepted: the spec makes sense and its class takes it.
+	// ConditionAccepted is true if the spec is valid and the class supports it.
 	ConditionAccepted = "Accepted"
-	// ConditionAddressGranted: the ledger grants it an address.
+	// ConditionAddressAllocated is true if an address is allocated to the LoadBalancer.
 	ConditionAddressGranted = "AddressGranted"
-	// ConditionProgrammed: every live proxy that should serve it serves it as it stands in this generation.
+	// ConditionProgrammed is true if every live proxy that should serve the LoadBalancer has applied
+	// this generation.
 	ConditionProgrammed = "Programmed"
-	// ConditionReady: an address is granted and served; true with no member yet.
+	// ConditionReady is true if an address is allocated and served, even if there are no targets yet.
 	ConditionReady = "Ready"
-	// ConditionDegraded: it is served, but not all of it.
+	// ConditionDegraded is true if the LoadBalancer is served but does not fully work as specified.
 	ConditionDegraded = "Degraded"
-	// ConditionTargetsFollowed: status.targets are its Machines as they are, and its TargetGroups follow them. Only where its targets are Machines.
+	// ConditionTargetsSynced is true if status.targets and the generated TargetGroups match the
+	// selected Machines. It is set only for Machine targets.
 	ConditionTargetsFollowed = "TargetsFollowed"
-	// ConditionEndpointPublished: the Cluster whose control plane it is for has its endpoint. Only with role ControlPlane and a Cluster.
+	// ConditionEndpointPublished is true if the Cluster has the LoadBalancer's endpoint. It is set
+	// only for a Cluster's control plane LoadBalancer.
 	ConditionEndpointPublished = "EndpointPublished"
-	// ConditionMirrored: the hub has it as it stands in its management cluster, where an agent mirrors it. Only there.
+	// ConditionMirrored is true if the hub's copy of the LoadBalancer is up to date. It is set only
+	// in a management cluster whose agent mirrors LoadBalancers to the hub.
 	ConditionMirrored = "Mirrored"
-	// ConditionExists, and the next two, are the provider object's own words, where one implements it: the load balancer is there outside.
+	// ConditionExists is true if the load balancer exists at the provider. This condition and the
+	// next two are copied from the provider object.
 	ConditionExists = "LBExists"
-	// ConditionMatchesConfig: it is as it should be, and has the endpoint of spec.endpoint.
+	// ConditionMatchesConfig is true if the provider's load balancer matches the spec, including
+	// spec.endpoint.
 	ConditionMatchesConfig = "LBMatchesConfig"
-	// ConditionDNSResolvable: its endpoint's host is an address, or a name that resolves.
+	// ConditionDNSResolvable is true if the endpoint's host is an IP address or a name that resolves.
 	ConditionDNSResolvable = "DNSResolvable"
 )
 
-// Reasons in a LoadBalancer's conditions, in a port's error, in events and in metrics. Each comment says what the user does.
+// Reasons used in LoadBalancer conditions, port errors, events and metrics. Comments with a colon
+// after the name are shown to users by fairlead explain.
 const (
-	// ReasonAccepted and the other plain reasons ask nothing of anybody.
+	// ReasonAccepted and the next four reasons indicate success.
 	ReasonAccepted       = "Accepted"
 	ReasonAddressGranted = "AddressGranted"
 	ReasonProgrammed     = "Programmed"
 	ReasonReady          = "Ready"
 	ReasonAsExpected     = "AsExpected"
-	// ReasonManagedElsewhere: somebody else manages the load balancer; its address, and whether it serves, are his to say.
+	// ReasonExternallyManaged: an external controller manages the load balancer; check that
+	// controller for its address and status.
 	ReasonManagedElsewhere = "ManagedElsewhere"
-	// ReasonPending: wait; the message says for what.
+	// ReasonPending: an operation is in progress; see the message for details.
 	ReasonPending = "Pending"
-	// ReasonInvalid: mend the field that the message names.
+	// ReasonInvalid: a field has an invalid value; fix the field in the message.
 	ReasonInvalid = "Invalid"
-	// ReasonNotSupported: nothing here honours that field or port; remove it, or choose a class that does.
+	// ReasonNotSupported: the class does not support a field or port; remove it, or use a class that
+	// supports it.
 	ReasonNotSupported = "NotSupported"
 	// ReasonNoPorts: the LoadBalancer has no ports; add one.
 	ReasonNoPorts = "NoPorts"
-	// ReasonNoClass: no class is named and none is marked as default; name one, or mark one.
+	// ReasonNoClass: no class is specified and there is no default class; specify one, or mark one as
+	// the default.
 	ReasonNoClass = "NoClass"
-	// ReasonClassNotFound: the class doesn't exist; name one that does, or have the hub's operator create it.
+	// ReasonClassNotFound: the class does not exist; use another class, or ask the hub operator to
+	// create it.
 	ReasonClassNotFound = "ClassNotFound"
-	// ReasonClassNotAllowed: the Tenant may not use the class; use one that it may, or ask the hub's operator.
+	// ReasonClassNotAllowed: the tenant is not allowed to use the class; use another class, or ask
+	// the hub operator for access.
 	ReasonClassNotAllowed = "ClassNotAllowed"
-	// ReasonPoolNotFound: an address pool doesn't exist; the hub's operator creates it or mends the class.
+	// ReasonPoolNotFound: the address pool does not exist; ask the hub operator to create it or fix
+	// the class.
 	ReasonPoolNotFound = "PoolNotFound"
-	// ReasonPoolNotAllowed: the pool doesn't admit the namespace; the hub's operator mends spec.use.
+	// ReasonPoolNotAllowed: the namespace is not allowed to use the address pool; ask the hub
+	// operator to update the pool's spec.allowedConsumers.
 	ReasonPoolNotAllowed = "PoolNotAllowed"
-	// ReasonPoolExhausted: the pool has no free address; delete a LoadBalancer, or have the hub's operator extend the pool. It is granted as soon as one is free.
+	// ReasonPoolExhausted: the address pool has no free address; delete a LoadBalancer, or ask the
+	// hub operator to extend the pool. Allocation resumes automatically.
 	ReasonPoolExhausted = "PoolExhausted"
-	// ReasonFamilyNotInPool: no address pool that the LoadBalancer may use has addresses of a family that it asks for, or no host of the pool is served on one; leave the family out, or have the hub's operator add a range of it, or a host.
+	// ReasonFamilyNotInPool: no usable address pool has a range or proxy host in the requested IP
+	// family; remove the family, or ask the hub operator to add a range or host.
 	ReasonFamilyNotInPool = "FamilyNotInPool"
-	// ReasonQuotaExceeded: the Tenant holds as many as it may; delete one, or ask the hub's operator.
+	// ReasonQuotaExceeded: the tenant has reached its quota; reduce usage, or ask the hub operator to
+	// raise the quota.
 	ReasonQuotaExceeded = "QuotaExceeded"
-	// ReasonAddressInUse: the wanted address is somebody else's; want another, or none.
+	// ReasonAddressInUse: the requested address is already allocated; request another address, or
+	// remove the request.
 	ReasonAddressInUse = "AddressInUse"
-	// ReasonAddressNotInPool: the wanted address is in no pool that the LoadBalancer may use.
+	// ReasonAddressNotInPool: the requested address is outside the address pools that the
+	// LoadBalancer can use; request another address, or remove the request.
 	ReasonAddressNotInPool = "AddressNotInPool"
-	// ReasonAddressNotRequestable: the pool doesn't let tenants name addresses; leave the wish out.
+	// ReasonAddressNotRequestable: the address pool does not allow requests for specific addresses;
+	// remove the requested address.
 	ReasonAddressNotRequestable = "AddressNotRequestable"
-	// ReasonPortInUse: another LoadBalancer, or a program on the proxy's host, has that address, protocol and port.
+	// ReasonPortInUse: another LoadBalancer or a process on the proxy host uses the same address,
+	// protocol and port; use another port or address.
 	ReasonPortInUse = "PortInUse"
-	// ReasonPortNotPermitted: the address pool doesn't give the port, or the proxy may not bind it; use one that the message names, or one above 1023, or give the proxy CAP_NET_BIND_SERVICE.
+	// ReasonPortNotPermitted: the port is outside the address pool's range, or the proxy lacks
+	// permission to bind it; use a port in the allowed range or above 1023, or give the proxy
+	// CAP_NET_BIND_SERVICE.
 	ReasonPortNotPermitted = "PortNotPermitted"
-	// ReasonAddressNotLocal: the address is not on the proxy's host; bind it there, or start the proxy with --bind-as, or with --address for pools of proxyHosts.
+	// ReasonAddressNotLocal: the address is not assigned to the proxy host; assign it, or start the
+	// proxy with --bind-as (--address for proxyHosts pools).
 	ReasonAddressNotLocal = "AddressNotLocal"
-	// ReasonPartlyServed: some ports are not served; status.ports says which, why, and what to do.
+	// ReasonPartiallyServed: some ports are not served; see status.ports for the cause and fix.
 	ReasonPartlyServed = "PartlyServed"
-	// ReasonNotServed: no port is served, or none on hosts of an address family that is needed; status.ports or the message says why, and what to do.
+	// ReasonNotServed: no port is served, either at all or in a required IP family; see status.ports
+	// or the message for the cause and fix.
 	ReasonNotServed = "NotServed"
 	// ReasonNoTargets: there is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector.
 	ReasonNoTargets = "NoTargets"
@@ -84,68 +109,96 @@ const (
 	ReasonTargetsUnreachable = "TargetsUnreachable"
 	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; accept them in its forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
-	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies; route replies through it, or set clientAddress to Hide.
+	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies; route replies
+	// through it, or set the class's sourceIP to Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
-	// ReasonTargetNotAllowed: a target lies outside of Tenant.spec.targetCIDRs; it is left out until the hub's operator adds its range.
+	// ReasonTargetNotAllowed: a target is outside the Tenant's spec.targetCIDRs and gets no traffic;
+	// ask the hub operator to add its range.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
-	// ReasonNoProxies: no live proxy serves the class's proxy pool; start one.
+	// ReasonNoProxies: the class's proxy pool has no running proxy; start one.
 	ReasonNoProxies = "NoProxies"
-	// ReasonWaitingForProxies: proxies have not yet said that they serve it; wait, or see to those that the message names.
+	// ReasonWaitingForProxies: some proxies have not acknowledged the configuration yet; wait, or
+	// check the proxies in the message.
 	ReasonWaitingForProxies = "WaitingForProxies"
-	// ReasonSuspended: the Tenant is suspended; the hub's operator lifts that.
+	// ReasonSuspended: the Tenant is suspended; ask the hub operator to resume it.
 	ReasonSuspended = "Suspended"
-	// ReasonNamespaceNotAdmitted: the namespace belongs to no Tenant and no pool names it.
+	// ReasonNamespaceNotAdmitted: the namespace belongs to no Tenant and no address pool selects it;
+	// create a Tenant, or update a pool's spec.allowedConsumers.
 	ReasonNamespaceNotAdmitted = "NamespaceNotAdmitted"
-	// ReasonDeleting: it is being deleted and no longer served; create it anew if that was a mistake.
+	// ReasonDeleting: the LoadBalancer is being deleted and is no longer served; recreate it if that
+	// was a mistake.
 	ReasonDeleting = "Deleting"
-	// ReasonHubChanged: proxies serve on what they had before the hub was restored or replaced, and nothing new is granted until
-	// all of that is in the ledger again; wait, or see to the proxies that the message names.
+	// ReasonHubChanged: the hub was restored or replaced, so proxies serve their last known
+	// configuration and allocation is paused until their addresses are recorded again; wait, or check
+	// the proxies in the message.
 	ReasonHubChanged = "HubChanged"
-	// ReasonNoActiveTargets: no target takes new connections; see to those of the TargetGroups that are selected.
+	// ReasonNoActiveTargets: no target accepts new connections; check the targets of the selected
+	// TargetGroups.
 	ReasonNoActiveTargets = "NoActiveTargets"
-	// ReasonWaitingForService: the hub's own implementation of Services has not served it yet; wait, or see the events of the Service in the hub.
+	// ReasonWaitingForService: the backing Service in the hub is not ready yet; wait, or check that
+	// Service's events.
 	ReasonWaitingForService = "WaitingForService"
-	// ReasonServiceRefused: the hub's API server refuses the Service that its class asks for; mend what the message names, or use another class.
+	// ReasonServiceRejected: the hub's API server rejected the backing Service; fix the error in the
+	// message, or use another class.
 	ReasonServiceRefused = "ServiceRefused"
-	// ReasonNameTaken: another object has the name that would be the LoadBalancer's in the hub; rename one of the two.
+	// ReasonNameConflict: another object in the hub has the name that the LoadBalancer needs; rename
+	// one of them.
 	ReasonNameTaken = "NameTaken"
-	// ReasonNotInstalled: the hub serves no Machines, or the manager may not read them; install Cluster API, and apply config/rbac/cluster-api. Of
-	// an endpoint: the management cluster serves no Clusters or no ClusterEndpoints; install Cluster API, and apply config/crd.
+	// ReasonNotInstalled: the Machine, Cluster or ClusterEndpoint API is missing or not readable;
+	// install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for
+	// endpoints).
 	ReasonNotInstalled = "NotInstalled"
-	// ReasonForbidden: the manager, or in a management cluster the agent, may not do what the message names; apply the file that it names.
+	// ReasonForbidden: the manager, or a management cluster's agent, lacks an RBAC permission; apply
+	// the manifest in the message.
 	ReasonForbidden = "Forbidden"
-	// ReasonWriteFailed: a Machine, a Node or a TargetGroup of it can't be written, and is tried again while all others are followed; see what the message names.
+	// ReasonWriteFailed: updating a Machine, Node or TargetGroup failed and is being retried, without
+	// affecting other targets; see the error in the message.
 	ReasonWriteFailed = "WriteFailed"
-	// ReasonStandsStill: targets are left as they are, for their Cluster is paused or moves, proxies serve on what they had, or none of their Machines or Nodes is there; wait, or see to what the message names. Of what is
-	// mirrored: a manager leads in the management cluster; take it away.
+	// ReasonReconciliationPaused: targets are not updated because the Cluster is paused or being
+	// moved, proxies are recovering from a hub restore, or all Machines or Nodes are missing; wait,
+	// or see the message. On the Mirrored condition, a conflicting manager runs in the management
+	// cluster; remove it.
 	ReasonStandsStill = "StandsStill"
-	// ReasonProviderNotInstalled: the hub doesn't serve the provider kind or its template's; install the provider, or mend the kind.
+	// ReasonProviderNotInstalled: the CRD of the provider object or its template is not installed in
+	// the hub; install the provider, or fix the kind.
 	ReasonProviderNotInstalled = "ProviderNotInstalled"
-	// ReasonProviderForbidden: the manager may not read or write the provider kind; have its provider bring a ClusterRole with the label fairlead.dev/aggregate-to-manager.
+	// ReasonProviderForbidden: the manager lacks RBAC permissions for the provider's resources; add a
+	// ClusterRole with the label fairlead.dev/aggregate-to-manager.
 	ReasonProviderForbidden = "ProviderForbidden"
-	// ReasonProviderObjectNotFound: there is no object as spec.infrastructureRef names it in the LoadBalancer's namespace; create it there, or mend the reference.
+	// ReasonProviderObjectNotFound: the object in spec.infrastructureRef does not exist in the
+	// LoadBalancer's namespace; create it, or fix the reference.
 	ReasonProviderObjectNotFound = "ProviderObjectNotFound"
-	// ReasonProviderObjectOwned: the provider object is another's, or somebody made it; refer to one that is free, or rename one of the two.
+	// ReasonProviderObjectConflict: the provider object has another owner or was created manually;
+	// refer to an unused object, or rename one of the two.
 	ReasonProviderObjectOwned = "ProviderObjectOwned"
-	// ReasonProviderObjectInvalid: the API server refuses the provider object that the class's template makes; mend the template.
+	// ReasonProviderObjectInvalid: the API server rejected the provider object generated from the
+	// class's template; fix the template.
 	ReasonProviderObjectInvalid = "ProviderObjectInvalid"
-	// ReasonTemplateNotFound: the class's template isn't there; the hub's operator creates it in namespace fairlead-system.
+	// ReasonTemplateNotFound: the class's template does not exist; ask the hub operator to create it
+	// in the fairlead-system namespace.
 	ReasonTemplateNotFound = "TemplateNotFound"
-	// ReasonWaitingForProvider: the provider has not said yet that it is served, or not of the provider object as it is; wait, or see to the provider's program where the message says since when.
+	// ReasonWaitingForProvider: the provider has not reported status for the current spec yet; wait,
+	// or check the provider's controller.
 	ReasonWaitingForProvider = "WaitingForProvider"
-	// ReasonProviderNotReady: the provider says that it can't serve it; see to what the message says.
+	// ReasonProviderNotReady: the provider reports that the load balancer is not ready; see the
+	// message for the cause.
 	ReasonProviderNotReady = "ProviderNotReady"
-	// ReasonProviderDegraded: it is served, and the provider says that something is wrong; see to what the message says.
+	// ReasonProviderDegraded: the load balancer is serving, but the provider reports a problem; see
+	// the message for the cause.
 	ReasonProviderDegraded = "ProviderDegraded"
-	// ReasonEndpointDiffers: what is there outside has another endpoint than spec.endpoint; say that one there, or have it made anew.
+	// ReasonEndpointMismatch: the provider's load balancer has an endpoint other than spec.endpoint;
+	// update spec.endpoint, or recreate the load balancer.
 	ReasonEndpointDiffers = "EndpointDiffers"
-	// ReasonForeignMachines: the selector selects Machines of another Cluster, which get no traffic; mend the selector, or spec.clusterName.
+	// ReasonMachineClusterMismatch: the selector matches Machines of another Cluster, which get no
+	// traffic; fix the selector or spec.clusterName.
 	ReasonForeignMachines = "ForeignMachines"
-	// ReasonPublished asks nothing of anybody: the Cluster and the LoadBalancer have one endpoint.
+	// ReasonPublished indicates that the Cluster and the LoadBalancer have the same endpoint.
 	ReasonPublished = "Published"
-	// ReasonEndpointElsewhere: the Cluster and the LoadBalancer have one endpoint, an address that the LoadBalancer isn't served on; want it in spec.addresses, or see that something forwards from there.
+	// ReasonEndpointAddressNotAssigned: the published endpoint is not one of the LoadBalancer's
+	// addresses; request it in spec.addresses, or forward its traffic to the LoadBalancer.
 	ReasonEndpointElsewhere = "EndpointElsewhere"
-	// ReasonReleaseBlocked: its address can't be released yet; the message names the proxy and the fix.
+	// ReasonReleaseBlocked: a proxy has not confirmed that it stopped serving the address; see the
+	// message for the proxy and the fix.
 	ReasonReleaseBlocked = "ReleaseBlocked"
 )
 
@@ -160,22 +213,26 @@ func IsTrafficFailure(reason string) bool {
 }
 
 const (
-	// Finalizer holds a LoadBalancer with a grant until the ledger says that the grant is being released.
+	// Finalizer blocks the deletion of a LoadBalancer until the release of its addresses has started.
 	Finalizer = "fairlead.dev/address"
-	// MembersFinalizer holds a LoadBalancer of Machines or Nodes until none of them carries its hook or state any more, and its TargetGroups are gone.
+	// TargetCleanupFinalizer blocks the deletion of a LoadBalancer until its hooks and state
+	// annotations are removed from all Machines and Nodes, and its TargetGroups are deleted.
 	MembersFinalizer = "fairlead.dev/members"
-	// MirrorFinalizer holds a LoadBalancer in a management cluster until the hub has let go of what mirrors it.
+	// MirrorFinalizer blocks the deletion of a LoadBalancer in a management cluster until its copy in
+	// the hub is deleted.
 	MirrorFinalizer = "fairlead.dev/mirror"
-	// HubAnnotation on a LoadBalancer in a management cluster is the UID of the hub in which proxies served it last.
+	// HubUIDAnnotation on a LoadBalancer in a management cluster is the UID of the hub that last
+	// served it.
 	HubAnnotation = "fairlead.dev/hub-uid"
-	// DisabledAnnotation takes a target out and keeps it out; presence counts.
+	// DisabledAnnotation removes a target from load balancing while it is present. The value is
+	// ignored.
 	DisabledAnnotation = "loadbalancer.cluster.x-k8s.io/disabled"
-	// ClassAnnotation on a Cluster has a LoadBalancer of that class made for its control plane.
+	// ClassAnnotation on a Cluster requests a control plane LoadBalancer of the given class.
 	ClassAnnotation = "loadbalancer.cluster.x-k8s.io/class"
 )
 
-// Annotations of Cluster API that say that nobody is to change an object, and that one is deleted from this hub alone, because
-// another one has it now. Presence counts.
+// Cluster API annotations. PausedAnnotation stops reconciliation of an object. MoveAnnotation means
+// that the object is being deleted only because it moved to another cluster. Values are ignored.
 const (
 	PausedAnnotation = "cluster.x-k8s.io/paused"
 	MoveAnnotation   = "clusterctl.cluster.x-k8s.io/delete-for-move"

@@ -1,8 +1,6 @@
-// Package v1beta1 holds the kinds that Fairlead serves in the group
-// cluster.x-k8s.io: LoadBalancer, as the Cluster API load balancer proposal
-// names it, and ClusterEndpoint, as that for flexible managed endpoints does. A
-// LoadBalancer's schema is served as v1alpha4 too, without conversion, so
-// that the proposal's printed manifests apply.
+// Package v1beta1 contains Fairlead's types in the cluster.x-k8s.io group: LoadBalancer, from the
+// Cluster API load balancer proposal, and ClusterEndpoint, from the flexible managed endpoints
+// proposal. LoadBalancer is also served as v1alpha4, the proposal's version, with the same schema.
 //
 // +kubebuilder:object:generate=true
 // +groupName=cluster.x-k8s.io

@@ -4,7 +4,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Role of a LoadBalancer. Only a control plane's LoadBalancer publishes an endpoint.
+// Role is the purpose of a LoadBalancer. Only a ControlPlane LoadBalancer publishes an endpoint.
 //
 // +kubebuilder:validation:Enum=ControlPlane;Workload
 type Role string
@@ -14,7 +14,7 @@ const (
 	RoleWorkload     Role = "Workload"
 )
 
-// Protocol of a port.
+// Protocol is the transport protocol of a port.
 //
 // +kubebuilder:validation:Enum=TCP;UDP;SCTP
 type Protocol string
@@ -25,7 +25,7 @@ const (
 	ProtocolSCTP Protocol = "SCTP"
 )
 
-// Mode says how much of a connection the data plane understands.
+// Mode is the protocol level at which the data plane proxies a port.
 //
 // +kubebuilder:validation:Enum=TCP;UDP;HTTP;HTTPS;TLS
 type Mode string
@@ -40,10 +40,10 @@ const (
 
 // Endpoint is a host and a port that clients use. Both are set, or neither is.
 //
-// +kubebuilder:validation:XValidation:rule="(has(self.host) && dyn(self.host) != null && self.host.size() > 0) == (has(self.port) && dyn(self.port) != null && self.port != 0)",message="host and port go together: set both, or leave both out"
+// +kubebuilder:validation:XValidation:rule="(has(self.host) && dyn(self.host) != null && self.host.size() > 0) == (has(self.port) && dyn(self.port) != null && self.port != 0)",message="host and port must be set together: set both or neither"
 // +kubebuilder:validation:XValidation:rule="!has(self.host) || dyn(self.host) == null || self.host.size() == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()",message="host must be a DNS name, such as api.example.com, or an IP address",fieldPath=".host"
 type Endpoint struct {
-	// A DNS name or an IP address.
+	// host is a DNS name or an IP address.
 	// +optional
 	// +nullable
 	// +kubebuilder:validation:MaxLength=253
@@ -55,8 +55,8 @@ type Endpoint struct {
 	Port int32 `json:"port,omitempty"`
 }
 
-// ObjectReference names an object of the same namespace. It has no version:
-// Fairlead asks the API server which one is served.
+// ObjectReference refers to an object in the same namespace. Fairlead finds the API version through
+// discovery.
 type ObjectReference struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -81,35 +81,36 @@ type KindReference struct {
 
 // Port is one port of a LoadBalancer.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.mode) || self.protocol == (self.mode == 'UDP' ? 'UDP' : 'TCP')",message="mode UDP goes with protocol UDP, and every other mode with protocol TCP",fieldPath=".mode"
-// +kubebuilder:validation:XValidation:rule="!has(self.tls) || (has(self.mode) && self.mode in ['HTTPS', 'TLS'])",message="tls goes with mode HTTPS or TLS: set the mode, or leave tls out",fieldPath=".tls"
+// +kubebuilder:validation:XValidation:rule="!has(self.mode) || self.protocol == (self.mode == 'UDP' ? 'UDP' : 'TCP')",message="mode UDP requires protocol UDP, and all other modes require protocol TCP",fieldPath=".mode"
+// +kubebuilder:validation:XValidation:rule="!has(self.tls) || (has(self.mode) && self.mode in ['HTTPS', 'TLS'])",message="tls requires mode HTTPS or TLS",fieldPath=".tls"
 type Port struct {
-	// Name, unique among the LoadBalancer's ports.
+	// name must be unique among the LoadBalancer's ports.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Name string `json:"name,omitempty"`
 	// +kubebuilder:default=TCP
 	Protocol Protocol `json:"protocol,omitempty"`
-	// Port that clients connect to.
+	// port is the port that clients connect to.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	Port int32 `json:"port"`
-	// Port on the targets. Default: port.
+	// targetPort is the port on the targets. Defaults to port.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	TargetPort int32 `json:"targetPort,omitempty"`
-	// Default: the protocol's own, TCP or UDP.
+	// mode is the protocol level at which the port is proxied. Defaults to TCP or UDP, matching
+	// protocol.
 	// +optional
 	Mode Mode `json:"mode,omitempty"`
-	// Certificates for modes HTTPS and TLS.
+	// tls configures certificates for the HTTPS and TLS modes.
 	// +optional
 	TLS *PortTLS `json:"tls,omitempty"`
 }
 
-// PortTLS says with which certificates a port ends TLS.
+// PortTLS configures TLS termination for a port.
 type PortTLS struct {
-	// Secrets of type kubernetes.io/tls in the LoadBalancer's namespace.
+	// certificateRefs lists Secrets of type kubernetes.io/tls in the LoadBalancer's namespace.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=map
@@ -117,14 +118,14 @@ type PortTLS struct {
 	CertificateRefs []SecretReference `json:"certificateRefs"`
 }
 
-// SecretReference names a Secret of the same namespace.
+// SecretReference refers to a Secret in the same namespace.
 type SecretReference struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
 }
 
-// HealthCheckType is how a target is asked whether it can take connections.
+// HealthCheckType is the protocol used to probe a target.
 //
 // +kubebuilder:validation:Enum=TCP;HTTP;HTTPS;None
 type HealthCheckType string
@@ -136,46 +137,49 @@ const (
 	HealthCheckNone  HealthCheckType = "None"
 )
 
-// HealthCheck says how targets are checked. A field left out comes from the
-// TargetGroup's check, the class's, or the default named with the field, in this order of precedence as a whole check.
+// HealthCheck configures how targets are probed. A LoadBalancer's check takes precedence over the
+// TargetGroup's, and that over the class's. Checks are not merged: omitted fields use their
+// defaults.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.path) || self.type in ['HTTP', 'HTTPS']",message="path goes with type HTTP or HTTPS: set the type, or leave path out",fieldPath=".path"
-// +kubebuilder:validation:XValidation:rule="!has(self.alive) || self.type in ['HTTP', 'HTTPS']",message="alive goes with type HTTP or HTTPS: set the type, or leave alive out",fieldPath=".alive"
+// +kubebuilder:validation:XValidation:rule="!has(self.path) || self.type in ['HTTP', 'HTTPS']",message="path requires type HTTP or HTTPS",fieldPath=".path"
+// +kubebuilder:validation:XValidation:rule="!has(self.alive) || self.type in ['HTTP', 'HTTPS']",message="additionalStatusCodes requires type HTTP or HTTPS",fieldPath=".alive"
 type HealthCheck struct {
 	Type HealthCheckType `json:"type"`
-	// Port asked. Default: the port that traffic goes to.
+	// port is the port to probe. Defaults to the target port.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	Port int32 `json:"port,omitempty"`
-	// Path asked with type HTTP or HTTPS. Default: /.
+	// path is the request path of HTTP and HTTPS checks. Defaults to "/".
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	// +kubebuilder:validation:Pattern=`^/[^\s]*$`
 	Path string `json:"path,omitempty"`
-	// Time between two checks. Default: 2s.
+	// interval is the time between probes. Defaults to 2s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('100ms') && duration(self) <= duration('1h')",message="interval must be a duration between 100ms and 1h, such as 2s"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	Interval *metav1.Duration `json:"interval,omitempty"`
-	// Time until a check without an answer has failed. Default: 1s.
+	// timeout is how long a probe waits for a response. Defaults to 1s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10ms') && duration(self) <= duration('1m')",message="timeout must be a duration between 10ms and 1m, such as 1s"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	Timeout *metav1.Duration `json:"timeout,omitempty"`
-	// Successes in a row until an unhealthy target is healthy. Default: 2.
+	// healthyThreshold is the number of consecutive successes after which an unhealthy target becomes
+	// healthy. Defaults to 2.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
 	Healthy int32 `json:"healthy,omitempty"`
-	// Failures in a row until a healthy target is unhealthy. Default: 2.
+	// unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
+	// unhealthy. Defaults to 2.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
 	Unhealthy int32 `json:"unhealthy,omitempty"`
-	// HTTP status codes, beside 200 to 399, that count as success.
+	// additionalStatusCodes lists HTTP status codes that count as success in addition to 200-399.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:Minimum=100
@@ -184,49 +188,53 @@ type HealthCheck struct {
 	Alive []int32 `json:"alive,omitempty"`
 }
 
-// HookType is the Cluster API hook that holds a Machine's deletion until its member is removed.
+// HookType is the Cluster API hook that blocks a Machine's deletion until it is removed from the
+// load balancer.
 //
 // +kubebuilder:validation:Enum=PreDrain;PreTerminate;None
 type HookType string
 
 const (
-	// HookPreDrain holds a Machine before its Node is drained: on every version of Kubernetes before etcd loses the member.
+	// HookPreDrain blocks deletion before the Node is drained. On every Kubernetes version, this
+	// precedes the Machine's removal from etcd.
 	HookPreDrain HookType = "PreDrain"
-	// HookPreTerminate holds it after that, before its infrastructure is deleted.
+	// HookPreTerminate blocks deletion after the Node is drained and before its infrastructure is
+	// deleted.
 	HookPreTerminate HookType = "PreTerminate"
-	// HookNone holds no Machine.
+	// HookNone does not block deletion.
 	HookNone HookType = "None"
 )
 
-// OnMaxWait says what happens to a Machine's hook when maxWait has passed.
+// OnMaxWait is the action to take when a Machine's deletion has been blocked for maxWait.
 //
 // +kubebuilder:validation:Enum=Release;Block
 type OnMaxWait string
 
 const (
-	// OnMaxWaitRelease lets the Machine go, whoever may still send to it.
+	// OnMaxWaitRelease removes the hook even if proxies may still send traffic to the Machine.
 	OnMaxWaitRelease OnMaxWait = "Release"
-	// OnMaxWaitBlock holds it until the proxies have stopped.
+	// OnMaxWaitBlock keeps the hook until all proxies stop sending traffic to the Machine.
 	OnMaxWaitBlock OnMaxWait = "Block"
 )
 
-// MachineHooks says how Machines wait for their removal from the load balancer.
+// MachineHooks configures how a Machine's deletion waits for its removal from the load balancer.
 type MachineHooks struct {
-	// Default: PreDrain.
+	// type is the Cluster API deletion hook to set on Machines. Defaults to PreDrain.
 	// +optional
 	Type HookType `json:"type,omitempty"`
-	// Default: 10m.
+	// maxWait is how long the hook blocks deletion before onMaxWait applies. Defaults to 10m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="maxWait must be a duration between 0s and 720h, such as 10m"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	MaxWait *metav1.Duration `json:"maxWait,omitempty"`
-	// Default: Release.
+	// onMaxWait selects whether the hook is removed (Release) or kept (Block) after maxWait. Defaults
+	// to Release.
 	// +optional
 	OnMaxWait OnMaxWait `json:"onMaxWait,omitempty"`
 }
 
-// SessionAffinity says whether a client's connections go to one target.
+// SessionAffinity selects whether a client's connections go to the same target.
 //
 // +kubebuilder:validation:Enum=None;ClientIP
 type SessionAffinity string
@@ -236,7 +244,7 @@ const (
 	SessionAffinityClientIP SessionAffinity = "ClientIP"
 )
 
-// IPFamily of an address.
+// IPFamily is the IP version of an address.
 //
 // +kubebuilder:validation:Enum=IPv4;IPv6
 type IPFamily string
@@ -246,7 +254,7 @@ const (
 	IPv6 IPFamily = "IPv6"
 )
 
-// IPFamilyPolicy as on Service.
+// IPFamilyPolicy selects single-stack or dual-stack addresses, as for a Service.
 //
 // +kubebuilder:validation:Enum=SingleStack;PreferDualStack;RequireDualStack
 type IPFamilyPolicy string
@@ -257,126 +265,138 @@ const (
 	RequireDualStack IPFamilyPolicy = "RequireDualStack"
 )
 
-// TrafficDistribution says which of the targets that may take a connection are preferred.
+// TrafficDistribution is a preference among eligible targets.
 //
 // +kubebuilder:validation:Enum=PreferSameZone
 type TrafficDistribution string
 
 const (
-	// PreferSameZone: those in the proxy's own zone, while there is one.
+	// PreferSameZone uses targets in the proxy's zone if any is available.
 	PreferSameZone TrafficDistribution = "PreferSameZone"
 )
 
-// LoadBalancerSpec says: these ports go to those targets, with that technology.
+// LoadBalancerSpec defines the ports, targets and implementation of a LoadBalancer.
 //
-// +kubebuilder:validation:XValidation:rule="!(has(self.className) && self.className.size() > 0 && has(self.infrastructureRef))",message="className and infrastructureRef exclude each other: keep one"
+// +kubebuilder:validation:XValidation:rule="!(has(self.className) && self.className.size() > 0 && has(self.infrastructureRef))",message="className and infrastructureRef are mutually exclusive"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className) && self.className == oldSelf.className)",message="className is immutable once set: delete the LoadBalancer and create it with the other class"
 type LoadBalancerSpec struct {
-	// Default: ControlPlane if a Cluster names this LoadBalancer as its control plane's, else Workload.
+	// role is the purpose of the LoadBalancer. Defaults to ControlPlane if a Cluster refers to it as
+	// its control plane load balancer, and to Workload otherwise.
 	// +optional
 	Role Role `json:"role,omitempty"`
-	// Default: the selector's label cluster.x-k8s.io/cluster-name.
+	// clusterName is the Cluster API Cluster that the LoadBalancer belongs to. Defaults to the
+	// selector's cluster.x-k8s.io/cluster-name label.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	ClusterName string `json:"clusterName,omitempty"`
-	// LoadBalancerClass, by name. Default: the class marked as default, written here by the manager.
+	// className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
+	// class. It is immutable once set.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	ClassName string `json:"className,omitempty"`
-	// Provider object that implements this LoadBalancer, instead of a class.
+	// infrastructureRef refers to the provider object that implements this LoadBalancer. It is
+	// mutually exclusive with className.
 	// +optional
 	InfrastructureRef *ObjectReference `json:"infrastructureRef,omitempty"`
-	// Control planes: the name or address and the port that clients use.
+	// endpoint is the host and port that clients use to reach a control plane.
 	// +optional
 	// +nullable
 	Endpoint *Endpoint `json:"endpoint,omitempty"`
-	// Further names for the same control plane.
+	// alternateEndpoints lists additional endpoints of the same control plane.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	AlternateEndpoints []Endpoint `json:"alternateEndpoints,omitempty"`
-	// Kind of the targets: TargetGroup, Machine, or Node for those of this cluster. Default: Machine with a clusterName, else TargetGroup.
+	// targetKind is the kind that selector matches: TargetGroup, Machine or Node (of this cluster).
+	// Defaults to Machine if there is a clusterName, and to TargetGroup otherwise.
 	// +optional
 	TargetKind *KindReference `json:"targetKind,omitempty"`
-	// Targets, by label. An empty selector counts as not defined.
+	// selector selects targets by label. An empty selector is treated as unset.
 	// +optional
 	// +nullable
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
-	// Default for role ControlPlane: one TCP port, {endpoint.port or 6443 → 6443}.
+	// ports lists the ports to serve. For the ControlPlane role, it defaults to one TCP port that
+	// forwards endpoint.port (or 6443) to 6443.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
-	// +kubebuilder:validation:XValidation:rule="self.all(p, !has(p.name) || p.name == '' || self.exists_one(q, has(q.name) && q.name == p.name))",message="each port's name must be unique: rename one, or leave it out"
+	// +kubebuilder:validation:XValidation:rule="self.all(p, !has(p.name) || p.name == '' || self.exists_one(q, has(q.name) && q.name == p.name))",message="port names must be unique"
 	// +listType=map
 	// +listMapKey=port
 	// +listMapKey=protocol
 	Ports []Port `json:"ports,omitempty"`
-	// Default: the TargetGroup's check, else the class's, else TCP, of a control plane's Machines with /readyz over HTTPS; for UDP
-	// and SCTP none.
+	// healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
+	// class's. Without either, control plane Machines are probed at /readyz over HTTPS, other TCP
+	// ports with a TCP connection, and UDP and SCTP ports not at all.
 	// +optional
 	HealthCheck *HealthCheck `json:"healthCheck,omitempty"`
-	// Use all targets when every one fails its check. Default: true.
+	// failOpen sends traffic to all targets when all of them are unhealthy. Defaults to true.
 	// +optional
 	FailOpen *bool `json:"failOpen,omitempty"`
 	// +optional
 	MachineHooks *MachineHooks `json:"machineHooks,omitempty"`
-	// Which Machine or Node addresses are used, in order.
+	// addressTypes lists the Machine or Node address types to use, in order of preference.
 	// +optional
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=63
 	// +listType=atomic
 	AddressTypes []string `json:"addressTypes,omitempty"`
-	// Addresses wanted. The manager fills in what it granted, for LoadBalancers that no agent made.
+	// addresses requests specific IP addresses. Unless an agent created the LoadBalancer, the manager
+	// fills in the addresses that it allocated.
 	// +optional
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=45
 	// +kubebuilder:validation:XValidation:rule="self.all(a, isIP(a))",message="addresses must be IP addresses, such as 192.0.2.7"
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
-	// AddressPools, by name. Default: the class's.
+	// addressPools lists the AddressPools to allocate from. Defaults to the class's pools.
 	// +optional
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	AddressPools []string `json:"addressPools,omitempty"`
-	// Default: SingleStack.
+	// ipFamilyPolicy selects single-stack or dual-stack addresses. Defaults to SingleStack.
 	// +optional
 	IPFamilyPolicy IPFamilyPolicy `json:"ipFamilyPolicy,omitempty"`
 	// +optional
 	// +kubebuilder:validation:MaxItems=2
-	// +kubebuilder:validation:XValidation:rule="self.size() < 2 || self[0] != self[1]",message="ipFamilies names a family twice: name each once"
+	// +kubebuilder:validation:XValidation:rule="self.size() < 2 || self[0] != self[1]",message="ipFamilies must not contain duplicates"
 	// +listType=atomic
 	IPFamilies []IPFamily `json:"ipFamilies,omitempty"`
-	// Clients allowed, as CIDRs. Empty: all.
+	// sourceRanges restricts clients to these CIDRs. If it is empty, all clients are allowed.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=49
 	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="sourceRanges must be CIDRs, such as 192.0.2.0/24"
 	// +listType=atomic
 	SourceRanges []string `json:"sourceRanges,omitempty"`
-	// Default: None.
+	// sessionAffinity set to ClientIP sends a client's connections to the same target. Defaults to
+	// None.
 	// +optional
 	SessionAffinity SessionAffinity `json:"sessionAffinity,omitempty"`
-	// Default: 3h.
+	// sessionAffinityTimeout is how long ClientIP affinity lasts. Defaults to 3h.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('24h')",message="sessionAffinityTimeout must be a duration between 1s and 24h, such as 3h"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	SessionAffinityTimeout *metav1.Duration `json:"sessionAffinityTimeout,omitempty"`
-	// Default: all zones alike.
+	// trafficDistribution set to PreferSameZone prefers targets in the proxy's zone. By default,
+	// zones are ignored.
 	// +optional
 	TrafficDistribution TrafficDistribution `json:"trafficDistribution,omitempty"`
-	// Version of the PROXY protocol header sent to targets. Default: none.
+	// proxyProtocol is the version of the PROXY protocol header to send to targets. By default, none
+	// is sent.
 	// +optional
 	// +kubebuilder:validation:Enum="";V1;V2
 	ProxyProtocol string `json:"proxyProtocol,omitempty"`
-	// How long open connections of a removed target may run on; 0s: without bound. Default: the class's.
+	// drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+	// to the class's drainTimeout.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	DrainTimeout *metav1.Duration `json:"drainTimeout,omitempty"`
-	// How long a connection without traffic stays open; 0s: without bound. Default: 0s. UDP has nothing else that
-	// ends a flow: there 0s is the data plane's own bound.
+	// idleTimeout is how long a connection without traffic stays open. The default, 0s, means no
+	// limit, except that UDP flows then use the data plane's timeout.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="idleTimeout must be a duration between 0s and 720h, such as 1h"
 	// +kubebuilder:validation:Type=string
@@ -384,7 +404,7 @@ type LoadBalancerSpec struct {
 	IdleTimeout *metav1.Duration `json:"idleTimeout,omitempty"`
 }
 
-// AddressType tells an IP address from a host name.
+// AddressType distinguishes IP addresses from hostnames.
 //
 // +kubebuilder:validation:Enum=IP;Hostname
 type AddressType string
@@ -394,28 +414,29 @@ const (
 	AddressTypeHostname AddressType = "Hostname"
 )
 
-// LoadBalancerAddress is an address under which a LoadBalancer is served.
+// LoadBalancerAddress is an address at which a LoadBalancer is served.
 type LoadBalancerAddress struct {
 	Type AddressType `json:"type"`
 	// +kubebuilder:validation:MaxLength=253
 	Value string `json:"value"`
 	// +optional
 	Family IPFamily `json:"family,omitempty"`
-	// AddressPool that the address comes from.
+	// pool is the AddressPool that the address was allocated from.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Pool string `json:"pool,omitempty"`
 }
 
-// PortStatus is what became of one port.
+// PortStatus is the observed state of a port.
 type PortStatus struct {
 	Port     int32    `json:"port"`
 	Protocol Protocol `json:"protocol"`
-	// Reason why the port is not served, as a condition reason; empty: it is served, or on its way.
+	// error is the CamelCase reason why the port is not served. It is empty if the port is served or
+	// pending.
 	// +optional
 	// +kubebuilder:validation:MaxLength=316
 	Error string `json:"error,omitempty"`
-	// Cause, then fix.
+	// message describes the error and how to fix it.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message,omitempty"`
@@ -441,7 +462,7 @@ type TargetStatus struct {
 	Since *metav1.Time `json:"since,omitempty"`
 }
 
-// LoadBalancerStatus is what became of a LoadBalancer.
+// LoadBalancerStatus is the observed state of a LoadBalancer.
 type LoadBalancerStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxItems=8
@@ -453,26 +474,28 @@ type LoadBalancerStatus struct {
 	// +listMapKey=port
 	// +listMapKey=protocol
 	Ports []PortStatus `json:"ports,omitempty"`
-	// Kind and group of the targets, such as Machine.cluster.x-k8s.io.
+	// targetKind is the kind and group of the targets, such as Machine.cluster.x-k8s.io.
 	// +optional
 	// +kubebuilder:validation:MaxLength=317
 	TargetKind string `json:"targetKind,omitempty"`
-	// The selector in use, as a label selector string.
+	// targetSelector is the effective label selector in string form.
 	// +optional
 	// +kubebuilder:validation:MaxLength=4096
 	TargetSelector string `json:"targetSelector,omitempty"`
-	// Machine and Node targets with their states; the names of selected TargetGroups.
+	// targets lists the selected Machines or Nodes with their states, or the names of the selected
+	// TargetGroups.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +listType=atomic
 	Targets []TargetStatus `json:"targets,omitempty"`
-	// Names of the active targets; only for Machine and Node targets.
+	// activeTargets lists the names of the active Machine or Node targets.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	ActiveTargets []string `json:"activeTargets,omitempty"`
-	// Active and all targets, as 3/3; only for Machine and Node targets.
+	// targetSummary is the number of active and total targets, such as 2/3. It is set only for
+	// Machine and Node targets.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	Members string `json:"members,omitempty"`
@@ -483,7 +506,7 @@ type LoadBalancerStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// LoadBalancer says: these ports go to those targets, with that technology.
+// LoadBalancer forwards traffic on a set of ports to the selected targets.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -497,7 +520,7 @@ type LoadBalancerStatus struct {
 // +kubebuilder:printcolumn:name="Members",type=string,JSONPath=`.status.members`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must have 63 characters at most, for it is also a label value: choose a shorter one"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters because it is used as a label value"
 type LoadBalancer struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

@@ -1,6 +1,6 @@
-// Package v1beta1 holds the kind that Fairlead serves in the group
-// controlplane.cluster.x-k8s.io: ExternalControlPlane, a control plane of Cluster
-// API's contract v1beta2 that somebody else runs.
+// Package v1beta1 contains Fairlead's types in the controlplane.cluster.x-k8s.io group.
+// ExternalControlPlane implements the Cluster API v1beta2 contract for an externally managed
+// control plane.
 //
 // +kubebuilder:object:generate=true
 // +groupName=controlplane.cluster.x-k8s.io

@@ -4,22 +4,24 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ExternalControlPlaneSpec says what is known of a control plane before it is reached.
+// ExternalControlPlaneSpec identifies an externally managed control plane.
 type ExternalControlPlaneSpec struct {
-	// The endpoint that the Cluster gets if it has none, once the control plane was reached. Default: none, for a Cluster that has
-	// one, or gets it by a ClusterEndpoint. It is reached at the server of the kubeconfig, whatever this is.
+	// controlPlaneEndpoint is copied to a Cluster without an endpoint once the control plane is
+	// reachable. Omit it if the Cluster has an endpoint or a ClusterEndpoint. Fairlead itself always
+	// connects to the server in the kubeconfig.
 	// +optional
 	ControlPlaneEndpoint *APIEndpoint `json:"controlPlaneEndpoint,omitempty"`
-	// UID of the namespace kube-system in the cluster that is meant. Default: in the one that was reached first.
+	// clusterUID is the expected UID of the cluster's kube-system namespace. Defaults to the UID seen
+	// on the first connection.
 	// +optional
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=128
 	ClusterUID string `json:"clusterUID,omitempty"`
 }
 
-// APIEndpoint is where an API server is reached.
+// APIEndpoint is the host and port of an API server.
 type APIEndpoint struct {
-	// A DNS name or an IP address.
+	// host is a DNS name or an IP address.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:XValidation:rule="isIP(self) || !format.dns1123Subdomain().validate(self.lowerAscii()).hasValue()",message="host must be a DNS name, such as api.example.com, or an IP address"
@@ -29,18 +31,19 @@ type APIEndpoint struct {
 	Port int32 `json:"port"`
 }
 
-// ExternalControlPlaneStatus is what Cluster API's contract for control planes asks for, and what was found.
+// ExternalControlPlaneStatus is the observed state of the control plane. It implements the Cluster
+// API control plane contract.
 type ExternalControlPlaneStatus struct {
 	// +optional
 	Initialization *Initialization `json:"initialization,omitempty"`
-	// Always true: no Machine of the Cluster is a control plane's.
+	// externalManagedControlPlane is always true, because the Cluster has no control plane Machines.
 	// +optional
 	ExternalManagedControlPlane bool `json:"externalManagedControlPlane,omitempty"`
-	// Kubernetes version that the API server said last, such as v1.37.0.
+	// version is the Kubernetes version that the API server last reported, such as v1.37.0.
 	// +optional
 	// +kubebuilder:validation:MaxLength=256
 	Version string `json:"version,omitempty"`
-	// UID of the namespace kube-system in the cluster that was reached, and is taken for the one that is meant.
+	// clusterUID is the UID of the kube-system namespace of the cluster that this object is bound to.
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	ClusterUID string `json:"clusterUID,omitempty"`
@@ -51,46 +54,52 @@ type ExternalControlPlaneStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Initialization is how far the control plane was ever.
+// Initialization reports the initial provisioning of the control plane.
 type Initialization struct {
-	// The control plane was reached. It stays true while that is not so later, as Cluster API wants it: the condition Available
-	// says what is so now.
+	// controlPlaneInitialized is true once the control plane has been reached. As Cluster API
+	// requires, it is never reset. The Available condition reports the current state.
 	ControlPlaneInitialized bool `json:"controlPlaneInitialized"`
 }
 
-// Conditions of an ExternalControlPlane, and their reasons. Each comment says what the user does.
+// Condition types and reasons of an ExternalControlPlane.
 const (
-	// ConditionAvailable: its API server answers, to the kubeconfig in its Cluster's Secret, and is the one that is meant.
-	// Cluster API shows it as the Cluster's ControlPlaneAvailable.
+	// ConditionAvailable is true if the API server in the Cluster's kubeconfig Secret responds and
+	// has the expected cluster UID. Cluster API mirrors it as ControlPlaneAvailable.
 	ConditionAvailable = "Available"
-	// ConditionPaused: it, or its Cluster, is paused, and nothing is asked or written.
+	// ConditionPaused is true if the object or its Cluster is paused, which stops probes and updates.
 	ConditionPaused = "Paused"
 
-	// ReasonAvailable asks nothing of anybody.
+	// ReasonAvailable indicates success.
 	ReasonAvailable = "Available"
-	// ReasonWaitingForCluster: no Cluster owns it; name it in spec.controlPlaneRef of one, and Cluster API sees to the rest.
+	// ReasonWaitingForCluster: no Cluster owns this object; refer to it in a Cluster's
+	// spec.controlPlaneRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
-	// ReasonKubeconfigMissing: there is no Secret with the kubeconfig; create it.
+	// ReasonKubeconfigMissing: the kubeconfig Secret does not exist; create it.
 	ReasonKubeconfigMissing = "KubeconfigMissing"
-	// ReasonKubeconfigForbidden: the manager may not read the Secret; apply config/rbac/cluster-api.
+	// ReasonKubeconfigForbidden: the manager lacks permission to read the kubeconfig Secret; apply
+	// config/rbac/cluster-api.
 	ReasonKubeconfigForbidden = "KubeconfigForbidden"
-	// ReasonKubeconfigInvalid: what is in the Secret can't be used; mend what the message names.
+	// ReasonKubeconfigInvalid: the kubeconfig in the Secret is invalid; fix the error in the message.
 	ReasonKubeconfigInvalid = "KubeconfigInvalid"
-	// ReasonUnreachable: the server of the kubeconfig can't be reached; see to what the message names, or mend the kubeconfig.
+	// ReasonUnreachable: the API server is unreachable; check the network and the server in the
+	// kubeconfig.
 	ReasonUnreachable = "Unreachable"
-	// ReasonUnauthorized: the API server refuses the kubeconfig's user; renew the credentials, or give it the right.
+	// ReasonUnauthorized: the API server rejected the kubeconfig's user; renew the credentials, or
+	// add the missing RBAC permission.
 	ReasonUnauthorized = "Unauthorized"
-	// ReasonNotReady: what answers doesn't do so as an API server that is well; wait, or see to it.
+	// ReasonNotReady: the server responds but is not a healthy API server; wait, or check the control
+	// plane.
 	ReasonNotReady = "NotReady"
-	// ReasonOtherCluster: the kubeconfig leads to another cluster than before; mend it, or set spec.clusterUID to the one that is meant.
+	// ReasonClusterUIDMismatch: the kubeconfig now points to a different cluster; fix it, or set
+	// spec.clusterUID to accept that cluster.
 	ReasonOtherCluster = "OtherCluster"
-	// ReasonPaused and ReasonNotPaused ask nothing of anybody.
+	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.
 	ReasonPaused    = "Paused"
 	ReasonNotPaused = "NotPaused"
 )
 
-// ExternalControlPlane is a control plane that somebody else runs, as a Cluster API Cluster refers to it in
-// spec.controlPlaneRef. It is reached with the kubeconfig in the Secret of the Cluster's name and -kubeconfig.
+// ExternalControlPlane represents an externally managed control plane in a Cluster's
+// spec.controlPlaneRef. Fairlead connects to it with the Secret named CLUSTER-kubeconfig.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status

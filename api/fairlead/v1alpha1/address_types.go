@@ -4,33 +4,37 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ProxyHostsSource takes the own addresses of the proxies' hosts, all of them together, shared by port.
+// ProxyHostsSource allocates ports on the proxy hosts' existing addresses. Each port is allocated
+// on all hosts at once.
 type ProxyHostsSource struct {
-	// Proxies whose spec.pool is this one, and that name their host's addresses in spec.addresses. Immutable.
+	// pool selects the Proxies that have this spec.pool and list host addresses in spec.addresses. It
+	// is immutable.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')",message="pool must have lower-case letters, digits, hyphens and dots, for Addresses are named after it: rename the pool of proxies"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')",message="pool must consist of lowercase letters, digits, hyphens and dots because it is used in Address names"
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="pool is immutable: create another AddressPool"
 	Pool string `json:"pool"`
-	// Ports that may be granted, as first-last. A port that is granted and then left out is kept.
+	// ports is the range to allocate from, such as 20000-29999. Shrinking it does not affect
+	// allocated ports.
 	// +kubebuilder:validation:MaxLength=11
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[0-9]{1,5}-[0-9]{1,5}$') && 1 <= int(self.split('-')[0]) && int(self.split('-')[0]) <= int(self.split('-')[1]) && int(self.split('-')[1]) <= 65535",message="ports must be a range within 1 to 65535, such as 20000-29999"
 	Ports string `json:"ports"`
 }
 
-// Granularity is what one grant of a pool holds.
+// Granularity is the unit of allocation of an address pool.
 //
 // +kubebuilder:validation:Enum=Address;Port
 type Granularity string
 
 const (
-	// GranularityAddress: an address, with the ports of all who share it.
+	// GranularityAddress allocates whole addresses, which LoadBalancers can share as sharingPolicy
+	// allows.
 	GranularityAddress Granularity = "Address"
-	// GranularityPort: one port of an address. All whom the pool admits share its addresses so.
+	// GranularityPort allocates individual ports. All consumers of the pool share its addresses.
 	GranularityPort Granularity = "Port"
 )
 
-// Share says who may hold an address together, on different ports.
+// SharingPolicy controls which LoadBalancers can share an address on different ports.
 //
 // +kubebuilder:validation:Enum=None;Namespace;Any
 type Share string
@@ -41,70 +45,78 @@ const (
 	ShareAny       Share = "Any"
 )
 
-// OnSilentProxy says what a silent proxy does to an address that is being released.
+// UnreachableProxyPolicy controls whether an unreachable proxy blocks the release of an address.
 //
 // +kubebuilder:validation:Enum=Hold;Release
 type OnSilentProxy string
 
-// PoolUse says who may use a pool.
+// AllowedConsumers selects the Tenants and namespaces that can use an address pool.
 type PoolUse struct {
-	// Tenants, by label. Neither this nor namespaceSelector set: all Tenants.
+	// tenants selects Tenants by label. If both selectors are unset, all Tenants are allowed.
 	// +optional
 	Tenants *metav1.LabelSelector `json:"tenants,omitempty"`
-	// Namespaces, by label; the only way for namespaces of no Tenant.
+	// namespaceSelector selects namespaces by label. It is the only way to allow a namespace that
+	// belongs to no Tenant.
 	// +optional
 	NamespaceSelector *metav1.LabelSelector `json:"namespaceSelector,omitempty"`
 }
 
-// AddressPoolSpec says where addresses come from and who may use them.
+// AddressPoolSpec defines a pool's addresses and allocation policy.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.ranges) != has(self.proxyHosts)",message="set exactly one of ranges and proxyHosts"
-// +kubebuilder:validation:XValidation:rule="has(self.ranges) == has(oldSelf.ranges)",message="ranges and proxyHosts can't be exchanged: create another pool"
-// +kubebuilder:validation:XValidation:rule="!has(self.proxyHosts) || !has(self.granularity) || self.granularity == 'Port'",message="proxyHosts are granted by port: leave granularity out, or set Port"
-// +kubebuilder:validation:XValidation:rule="!has(self.share) || self.share == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="ports are granted to all whom use admits: leave share out, or set Any"
+// +kubebuilder:validation:XValidation:rule="has(self.ranges) == has(oldSelf.ranges)",message="cannot switch between ranges and proxyHosts: create another pool"
+// +kubebuilder:validation:XValidation:rule="!has(self.proxyHosts) || !has(self.granularity) || self.granularity == 'Port'",message="granularity must be Port or unset when proxyHosts is set"
+// +kubebuilder:validation:XValidation:rule="!has(self.share) || self.share == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
 type AddressPoolSpec struct {
-	// CIDRs, or ranges as first-last. A CIDR's network and broadcast addresses are not left out.
+	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. A CIDR includes its network and
+	// broadcast addresses.
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=91
-	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r) || (r.split('-').size() == 2 && isIP(r.split('-')[0]) && isIP(r.split('-')[1]) && ip(r.split('-')[0]).family() == ip(r.split('-')[1]).family()))",message="each of ranges must be a CIDR, such as 192.0.2.0/26, or two addresses of one family, such as 192.0.2.128-192.0.2.140"
+	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r) || (r.split('-').size() == 2 && isIP(r.split('-')[0]) && isIP(r.split('-')[1]) && ip(r.split('-')[0]).family() == ip(r.split('-')[1]).family()))",message="each range must be a CIDR, such as 192.0.2.0/26, or two addresses of one family, such as 192.0.2.128-192.0.2.140"
 	// +listType=atomic
 	Ranges []string `json:"ranges,omitempty"`
 	// +optional
 	ProxyHosts *ProxyHostsSource `json:"proxyHosts,omitempty"`
-	// What one grant holds. Default: Address; Port with proxyHosts. Immutable.
+	// granularity is the unit of allocation. Defaults to Address, or to Port with proxyHosts. It is
+	// immutable.
 	// +optional
 	Granularity Granularity `json:"granularity,omitempty"`
 	// +optional
 	Use *PoolUse `json:"use,omitempty"`
-	// Who may hold one address together. Default: Namespace; Any where ports are granted.
+	// sharingPolicy controls which LoadBalancers can share an address on different ports. Defaults to
+	// Namespace, or to Any with Port granularity.
 	// +optional
 	Share Share `json:"share,omitempty"`
-	// Addresses that one Tenant may hold; ports, where these are granted. Default: no bound.
+	// maxPerTenant limits the addresses (or ports, with Port granularity) allocated to each Tenant.
+	// By default, there is no limit.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	PerTenant *int32 `json:"perTenant,omitempty"`
-	// May a tenant name an address? Default: false.
+	// requestable allows tenants to request specific addresses. Defaults to false.
 	// +optional
 	Requestable bool `json:"requestable,omitempty"`
-	// Rest of an address between its proven release and its next grant. Default: 0s.
+	// quarantine is how long an address stays unavailable after all proxies confirm its release.
+	// Defaults to 0s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="quarantine must be a duration between 0s and 720h, such as 1m"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	Quarantine *metav1.Duration `json:"quarantine,omitempty"`
-	// Default: Hold.
+	// unreachableProxyPolicy selects whether releasing an address waits for unreachable proxies to
+	// confirm (Retain) or ignores them (Release). Defaults to Retain.
 	// +optional
 	OnSilentProxy OnSilentProxy `json:"onSilentProxy,omitempty"`
-	// Stops new dynamic grants while a hub is rebuilt.
+	// restoring pauses dynamic allocation while the hub is being rebuilt.
 	// +optional
 	Restoring bool `json:"restoring,omitempty"`
 }
 
-// AddressPoolStatus counts a pool's addresses; where ports are granted, those: free are the numbers that nobody holds with
-// any protocol, on each address of ranges, on all hosts at once.
+// AddressPoolStatus counts a pool's addresses, or its ports with Port granularity. A port is free
+// if it is not allocated for any protocol. Ports are counted per address for ranges, and once for
+// all proxyHosts.
 type AddressPoolStatus struct {
 	// +optional
 	Free int64 `json:"free"`
@@ -112,7 +124,8 @@ type AddressPoolStatus struct {
 	Granted int64 `json:"granted"`
 	// +optional
 	Releasing int64 `json:"releasing"`
-	// Granted ones whose LoadBalancer the hub doesn't have; each is kept until its annotation fairlead.dev/held-until.
+	// orphaned is the number of allocated Addresses whose LoadBalancer is missing. Each is retained
+	// until the time in its fairlead.dev/retain-until annotation.
 	// +optional
 	Held int32 `json:"held,omitempty"`
 	// +optional
@@ -122,7 +135,7 @@ type AddressPoolStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// AddressPool is where addresses come from.
+// AddressPool is a set of addresses that the manager allocates to LoadBalancers.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -154,21 +167,23 @@ type AddressPoolList struct {
 	Items           []AddressPool `json:"items"`
 }
 
-// AddressPhase is where an address stands between its grant and its next one.
+// AddressPhase is the lifecycle phase of an Address.
 //
 // +kubebuilder:validation:Enum=Granted;Releasing;Moved
 type AddressPhase string
 
 const (
-	// AddressGranted: the holders' ports are served on it.
+	// AddressAllocated means that proxies serve the holders' ports on the address.
 	AddressGranted AddressPhase = "Granted"
-	// AddressReleasing: nobody may serve it; it returns to the same holder at once, to others when every proxy reported it gone.
+	// AddressReleasing means that proxies must stop serving the address. The same holder can reclaim
+	// it immediately. Other LoadBalancers must wait until every proxy reports it as Gone.
 	AddressReleasing AddressPhase = "Releasing"
-	// AddressMoved: its holder moved to another hub; it is never granted again until a person deletes it.
+	// AddressMoved means that the holder moved to another hub. The address stays reserved until an
+	// operator deletes the Address.
 	AddressMoved AddressPhase = "Moved"
 )
 
-// Holder is a LoadBalancer that holds an address.
+// Holder is a LoadBalancer that an address is allocated to.
 type Holder struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
@@ -176,7 +191,7 @@ type Holder struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Name string `json:"name"`
-	// Protocol/port, such as TCP/80.
+	// ports lists the ports that the holder uses, such as TCP/80.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +kubebuilder:validation:items:Pattern=`^(TCP|UDP|SCTP)/[0-9]{1,5}$`
@@ -185,16 +200,17 @@ type Holder struct {
 	Ports []string `json:"ports,omitempty"`
 }
 
-// AddressSpec is one line of the ledger.
+// AddressSpec describes an address allocation.
 type AddressSpec struct {
-	// 0.0.0.0 and :: stand for all addresses of that family of the proxies' hosts.
+	// address is the allocated IP address. 0.0.0.0 and :: stand for all proxy host addresses in that
+	// IP family.
 	// +kubebuilder:validation:MaxLength=45
 	// +kubebuilder:validation:XValidation:rule="isIP(self)",message="address must be an IP address"
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="address is immutable"
 	Address string `json:"address"`
 	// +kubebuilder:validation:MaxLength=253
 	Pool string `json:"pool"`
-	// Proxies of this pool may serve the address.
+	// proxyPool is the pool of proxies that can serve the address.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	ProxyPool string `json:"proxyPool,omitempty"`
@@ -205,14 +221,13 @@ type AddressSpec struct {
 	// +listMapKey=name
 	Holders []Holder     `json:"holders,omitempty"`
 	Phase   AddressPhase `json:"phase"`
-	// When phase became Releasing, by the manager's clock; for people to read.
+	// releasingSince is when the phase became Releasing, by the manager's clock. It is informational.
 	// +optional
 	ReleasingSince *metav1.Time `json:"releasingSince,omitempty"`
 }
 
-// Address is the ledger: this address belongs to those LoadBalancers. It is
-// named after what is held, so that the API server makes grants unique. Only
-// the manager writes it.
+// Address records the allocation of an address or port to LoadBalancers. It is named after the
+// address or port, so the API server rejects duplicate allocations. Only the manager writes it.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion

@@ -2,49 +2,64 @@ package v1alpha1
 
 // Conditions of the kinds in this package.
 const (
-	// ConditionReady of Tenant, AddressPool and Proxy: it can be used.
+	// ConditionReady is true if a Tenant, AddressPool or Proxy is usable.
 	ConditionReady = "Ready"
-	// ConditionAccepted of LoadBalancerClass and TargetGroup: the spec makes sense.
+	// ConditionAccepted is true if the spec of a LoadBalancerClass or TargetGroup is valid.
 	ConditionAccepted = "Accepted"
-	// ConditionHealthy of TargetGroup: no proxy finds a serving target unhealthy.
+	// ConditionHealthy is true if no proxy reports a serving target of a TargetGroup as unhealthy.
 	ConditionHealthy = "Healthy"
-	// ConditionAgentConnected of Tenant: its agent renews its Lease.
+	// ConditionAgentConnected is true while a Tenant's agent renews its Lease.
 	ConditionAgentConnected = "AgentConnected"
-	// ConditionDeletionHeld of LoadBalancerClass, AddressPool and Tenant: it is to be deleted, and is in use; until that ends all goes on as before.
+	// ConditionDeletionBlocked is true if a LoadBalancerClass, AddressPool or Tenant is being deleted
+	// but is still in use. The object keeps working in the meantime.
 	ConditionDeletionHeld = "DeletionHeld"
-	// ConditionHubChanged of Proxy: the hub may not be the one that it was; the proxy is frozen.
+	// ConditionHubChanged is true if a Proxy has frozen its configuration because the hub may have
+	// been restored or replaced.
 	ConditionHubChanged = "HubChanged"
 )
 
-// Reasons beside those of package clusterv1. Each comment says what the user does.
+// Reasons in addition to those in api/cluster/v1beta1. These comments are shown to users by
+// fairlead explain.
 const (
-	// ReasonNamespaceTaken: the Tenant's namespace exists and is not its own; choose another, or label it fairlead.dev/tenant.
+	// ReasonNamespaceConflict: the namespace already exists and does not belong to this Tenant; use
+	// another namespace, or set its fairlead.dev/tenant label to the Tenant's name.
 	ReasonNamespaceTaken = "NamespaceTaken"
-	// ReasonRangesOverlap: the pool's ranges overlap those of an older pool; mend one of the two. Nothing new is granted from the overlap.
+	// ReasonRangesOverlap: the pool overlaps an older pool, so it allocates no new addresses from the
+	// overlap; change the ranges of either pool.
 	ReasonRangesOverlap = "RangesOverlap"
-	// ReasonInUse: it is in use, so its deletion waits; the message names what holds it, and how to go on.
+	// ReasonInUse: deletion is blocked because the object is in use; see the message for the objects
+	// that use it.
 	ReasonInUse = "InUse"
-	// ReasonAgentNeverSeen: no agent has come yet; start one with the Tenant's kubeconfig.
+	// ReasonWaitingForAgent: no agent has connected yet; start one with the Tenant's kubeconfig.
 	ReasonAgentNeverSeen = "AgentNeverSeen"
-	// ReasonAgentSilent: the agent has not renewed its Lease; see to the agent. What it made is served on.
+	// ReasonAgentLeaseExpired: the agent has stopped renewing its Lease; check the agent's logs.
+	// Existing load balancers keep working.
 	ReasonAgentSilent = "AgentSilent"
-	// ReasonAgentConnected: the agent is at work.
+	// ReasonAgentConnected: the agent is renewing its Lease.
 	ReasonAgentConnected = "AgentConnected"
-	// ReasonOtherCluster: another cluster's agent uses this Tenant's identity; give it a Tenant of its own.
+	// ReasonClusterUIDMismatch: an agent in another cluster uses this Tenant's credentials; create a
+	// separate Tenant for that cluster.
 	ReasonOtherCluster = "OtherCluster"
-	// ReasonMembersUnhealthy: some serving targets fail their check; see to those that status.targets names, or mend the check.
+	// ReasonTargetsUnhealthy: some targets fail their health check; check the targets in
+	// status.targets, or fix the health check.
 	ReasonMembersUnhealthy = "MembersUnhealthy"
-	// ReasonCheckedByPort: no node has a kube-proxy whose health could be asked, so the nodePort of each TCP port is checked by a connection; nothing to do, unless kube-proxy should run there.
+	// ReasonTCPHealthCheckFallback: no Node has a kube-proxy health endpoint, so proxies probe each
+	// TCP node port instead; no action is needed unless kube-proxy should be running.
 	ReasonCheckedByPort = "CheckedByPort"
-	// ReasonHubRestored: the hub is an older copy of itself; the proxy serves on what it had. Nothing to do, unless the message names something that is missing.
+	// ReasonHubRestored: the hub was restored from a backup, so the proxy serves its last known
+	// configuration; no action is needed unless the message lists missing objects.
 	ReasonHubRestored = "HubRestored"
-	// ReasonHubReplaced: another hub answers at the hub's address; the proxy serves on what it had. Point it back, or install in this hub what the message names.
+	// ReasonHubReplaced: the hub's URL now points to a different cluster, so the proxy serves its
+	// last known configuration; point it back, or create the objects in the message in the new hub.
 	ReasonHubReplaced = "HubReplaced"
-	// ReasonProxiesDisagree: proxies serve one address for different LoadBalancers since the hub changed; fence the one that is wrong.
+	// ReasonAddressClaimConflict: after a hub restore or replacement, proxies serve the same address
+	// for different LoadBalancers; fence the outdated proxy.
 	ReasonProxiesDisagree = "ProxiesDisagree"
-	// ReasonRestoring: the pool grants nothing dynamically and frees nothing; set spec.restoring to false once all proxies and agents are in.
+	// ReasonRestoring: dynamic allocation and release are paused for the pool; set spec.restoring to
+	// false once all proxies and agents have reconnected.
 	ReasonRestoring = "Restoring"
-	// ReasonHolderMissing: an Address is granted to a LoadBalancer that the hub doesn't have; it is kept for a day.
-	// Create the LoadBalancer again, or set the Address's annotation fairlead.dev/held-until to an earlier time.
+	// ReasonHolderMissing: an Address is allocated to a missing LoadBalancer and is retained for a
+	// day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an
+	// earlier time.
 	ReasonHolderMissing = "HolderMissing"
 )

@@ -5,7 +5,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Placement says which proxies of a pool serve an address.
+// Placement selects which proxies in a pool serve an address.
 //
 // +kubebuilder:validation:Enum=Every;One
 type Placement string
@@ -15,38 +15,40 @@ const (
 	PlacementOne   Placement = "One"
 )
 
-// ClientAddress says what targets see as the address of a client.
+// SourceIPMode selects the source address that targets see.
 //
 // +kubebuilder:validation:Enum=Keep;Hide
 type ClientAddress string
 
 const (
-	// ClientAddressKeep: the client's own. Targets must route back through the proxy's host.
+	// SourceIPPreserve keeps the client's address. Targets must route replies through the proxy host.
 	ClientAddressKeep ClientAddress = "Keep"
-	// ClientAddressHide: the proxy's.
+	// SourceIPMasquerade replaces the client's address with the proxy's.
 	ClientAddressHide ClientAddress = "Hide"
 )
 
-// ClassProxy serves LoadBalancers with our proxies.
+// ClassProxy implements LoadBalancers with Fairlead proxies.
 type ClassProxy struct {
-	// Proxies whose spec.pool is this one.
+	// pool selects the Proxies that have this spec.pool.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Pool string `json:"pool"`
-	// Default: Every.
+	// placement selects whether all proxies in the pool serve an address (ActiveActive) or only one
+	// (ActiveStandby). Defaults to ActiveActive.
 	// +optional
 	Placement Placement `json:"placement,omitempty"`
-	// Put each address on the proxy's host while it is served there, and take it away afterwards. Default: false,
-	// addresses are there already.
+	// assignAddresses makes a proxy add each address to its host for as long as it serves the
+	// address. Defaults to false, for addresses that are already configured.
 	// +optional
 	AssignAddresses bool `json:"assignAddresses,omitempty"`
-	// What targets see as a client's address. Keep needs a data plane that can, and targets that route back through
-	// the proxy's host. Default: Hide.
+	// sourceIP selects whether targets see the client's address (Preserve) or the proxy's
+	// (Masquerade). Preserve requires data plane support, and targets must route replies through the
+	// proxy host. Defaults to Masquerade.
 	// +optional
 	ClientAddress ClientAddress `json:"clientAddress,omitempty"`
 }
 
-// ClassService serves LoadBalancers with a Service of the hub.
+// ClassService implements each LoadBalancer with a Service in the hub.
 type ClassService struct {
 	// +kubebuilder:validation:Enum=LoadBalancer;ClusterIP
 	Type string `json:"type"`
@@ -61,16 +63,18 @@ type ClassService struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// ClassHooksOnly drains members of a load balancer that somebody else manages.
+// ClassHooksOnly coordinates draining of targets with an externally managed load balancer.
 type ClassHooksOnly struct {
-	// InfrastructureRef names the load balancer that its manager answers for; it never changes, as an answer for one is none for another.
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="infrastructureRef is immutable: create another LoadBalancerClass, and LoadBalancers of that"
+	// infrastructureRef identifies the external load balancer. It is immutable, because the target
+	// states that its controller reported would not apply to another load balancer.
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="infrastructureRef is immutable: create another LoadBalancerClass and recreate the LoadBalancers with it"
 	InfrastructureRef clusterv1.ObjectReference `json:"infrastructureRef"`
 }
 
-// ClassDefaults are inputs for LoadBalancers that leave a field out. They are never copied into a spec.
+// ClassDefaults holds values for fields that a LoadBalancer omits. They are never copied into its
+// spec.
 type ClassDefaults struct {
-	// Default: 5m.
+	// drainTimeout is how long connections to a removed target stay open. Defaults to 5m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string
@@ -80,10 +84,11 @@ type ClassDefaults struct {
 	HealthCheck *clusterv1.HealthCheck `json:"healthCheck,omitempty"`
 }
 
-// LoadBalancerClassSpec names a technology; exactly one of its kinds is set.
+// LoadBalancerClassSpec selects an implementation. Exactly one of proxy, service,
+// infrastructureTemplate and hooksOnly must be set.
 //
 // +kubebuilder:validation:XValidation:rule="[has(self.proxy), has(self.service), has(self.infrastructureTemplate), has(self.hooksOnly)].filter(x, x).size() == 1",message="set exactly one of proxy, service, infrastructureTemplate and hooksOnly"
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.hooksOnly) || has(self.hooksOnly)",message="hooksOnly can't be taken away, for what was answered would stand for another load balancer: create another LoadBalancerClass, and LoadBalancers of that"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.hooksOnly) || has(self.hooksOnly)",message="hooksOnly cannot be removed: create another LoadBalancerClass and recreate the LoadBalancers with it"
 type LoadBalancerClassSpec struct {
 	// +optional
 	Proxy *ClassProxy `json:"proxy,omitempty"`
@@ -93,7 +98,7 @@ type LoadBalancerClassSpec struct {
 	InfrastructureTemplate *clusterv1.ObjectReference `json:"infrastructureTemplate,omitempty"`
 	// +optional
 	HooksOnly *ClassHooksOnly `json:"hooksOnly,omitempty"`
-	// AddressPools that LoadBalancers of this class get addresses from, in order of preference.
+	// addressPools lists the AddressPools to allocate from, in order of preference.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=253
@@ -103,7 +108,7 @@ type LoadBalancerClassSpec struct {
 	Defaults *ClassDefaults `json:"defaults,omitempty"`
 }
 
-// LoadBalancerClassStatus says whether the class can be used.
+// LoadBalancerClassStatus reports whether the class is usable.
 type LoadBalancerClassStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -112,7 +117,7 @@ type LoadBalancerClassStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// LoadBalancerClass is a technology and its defaults.
+// LoadBalancerClass defines a load balancer implementation and its defaults.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status

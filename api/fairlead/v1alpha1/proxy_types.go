@@ -5,7 +5,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Fence says that a proxy cannot serve, or must stop.
+// Fence declares that a proxy is down or must stop serving.
 type Fence struct {
 	// +kubebuilder:validation:MaxLength=253
 	By string `json:"by"`
@@ -13,9 +13,10 @@ type Fence struct {
 	Reason string `json:"reason"`
 }
 
-// ProxySpec says where a proxy stands.
+// ProxySpec defines a proxy's pool and location.
 type ProxySpec struct {
-	// Proxies of one pool serve the same addresses. Immutable: whoever creates the Proxy binds its identity to the pool.
+	// pool is the proxy pool. Proxies in a pool serve the same addresses. It is immutable, so
+	// creating the Proxy binds its credentials to the pool.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="pool is immutable: delete the Proxy, then start it with the other pool"
@@ -23,16 +24,18 @@ type ProxySpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Zone string `json:"zone,omitempty"`
-	// The proxy host's own addresses.
+	// addresses lists the IP addresses of the proxy host.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
-	// Machine that the proxy runs on; the manager fences the proxy when it is gone.
+	// machineRef is the Machine that the proxy runs on. The manager fences the proxy when the Machine
+	// no longer exists.
 	// +optional
 	MachineRef *MachineReference `json:"machineRef,omitempty"`
-	// Set by a person, or by the manager when the Machine is gone.
+	// fenced declares that the proxy is down or must stop serving. It is set by an operator, or by
+	// the manager when the proxy's Machine no longer exists.
 	// +optional
 	Fenced *Fence `json:"fenced,omitempty"`
 }
@@ -45,42 +48,44 @@ type MachineReference struct {
 	Name string `json:"name"`
 }
 
-// ProxyPhase is what a proxy does.
+// ProxyPhase is the lifecycle phase of a proxy.
 //
 // +kubebuilder:validation:Enum=Starting;Serving;Left
 type ProxyPhase string
 
 const (
-	// ProxyStarting: registered, nothing applied yet.
+	// ProxyStarting means that the proxy has registered but has not applied a configuration yet.
 	ProxyStarting ProxyPhase = "Starting"
-	// ProxyServing: its first full apply is done.
+	// ProxyServing means that the proxy has applied its first full configuration.
 	ProxyServing ProxyPhase = "Serving"
-	// ProxyLeft: it emptied its data plane and said goodbye.
+	// ProxyDecommissioned means that the proxy has cleared its data plane and left the pool.
 	ProxyLeft ProxyPhase = "Left"
 )
 
 // ResourceVersions maps plural resource names, such as "loadbalancers", to resource versions.
 type ResourceVersions map[string]string
 
-// ProxyStatus is how far a proxy has come; docs/architecture.md says who may believe what.
+// ProxyStatus reports a proxy's state and the changes that it has applied.
 type ProxyStatus struct {
-	// A fresh random value for each start of the process.
+	// instanceID is a random value that changes each time the proxy starts.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Boot string `json:"boot,omitempty"`
-	// A counter raised by each status write.
+	// sequence increases with every status update.
 	// +optional
 	Seq int64 `json:"seq,omitempty"`
-	// UID of the hub's kube-system namespace.
+	// hubUID is the UID of the hub's kube-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	HubUID string `json:"hubUID,omitempty"`
-	// The hub's epoch that this proxy adopted last; docs/decisions/0016 says what an epoch is.
+	// epoch is the latest hub epoch that the proxy adopted. The epoch increases when the hub is
+	// restored or replaced.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Epoch int64 `json:"epoch,omitempty"`
-	// The epoch in which this proxy followed the hub again that had changed under it; 0: that never happened.
-	// Proxies that were there when the hub changed are told by it from those that are new.
+	// resyncedEpoch is the epoch in which the proxy last resynchronized after a hub restore or
+	// replacement, or 0 if it never has. It distinguishes proxies that predate the restore from new
+	// ones.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	ThawedEpoch int64 `json:"thawedEpoch,omitempty"`
@@ -97,17 +102,19 @@ type ProxyStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=32
 	AppliedResourceVersions ResourceVersions `json:"appliedResourceVersions,omitempty"`
-	// The highest resource version that this boot's ProxyReport writes returned.
+	// reportResourceVersion is the highest resource version of the ProxyReports that this instance
+	// wrote.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Reports string `json:"reports,omitempty"`
-	// Namespaces whose ProxyReport could not be written: it proves nothing there.
+	// unconfirmedNamespaces lists the namespaces whose ProxyReport could not be written.
+	// appliedResourceVersions does not cover them.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=63
 	// +listType=set
 	Held []string `json:"held,omitempty"`
-	// Frontends served.
+	// frontends is the number of frontends (address, protocol and port) that the proxy serves.
 	// +optional
 	Frontends int32 `json:"frontends"`
 	// +optional
@@ -117,7 +124,8 @@ type ProxyStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Proxy is one proxy process, written by itself; a Lease of the same name stands beside it.
+// Proxy represents a proxy process. The proxy updates this object and renews a Lease of the same
+// name.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -129,8 +137,8 @@ type ProxyStatus struct {
 // +kubebuilder:printcolumn:name="Frontends",type=integer,JSONPath=`.status.frontends`
 // +kubebuilder:printcolumn:name="Version",type=string,JSONPath=`.status.version`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must have 63 characters at most: choose a shorter one"
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.spec.fenced) || has(self.spec.fenced) || !has(self.status) || !has(self.status.boot) || has(self.status.phase) && self.status.phase == 'Left' || has(self.status.conditions) && self.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Fenced')",message="the proxy has not said yet that it is fenced (Ready=False, Fenced), and may come back with what it served: start it first, or delete this Proxy"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.spec.fenced) || has(self.spec.fenced) || !has(self.status) || !has(self.status.boot) || has(self.status.phase) && self.status.phase == 'Left' || has(self.status.conditions) && self.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Fenced')",message="cannot remove spec.fenced: the proxy has not acknowledged the fence (Ready=False, Fenced) and could resume serving a stale configuration; start the proxy first, or delete this Proxy"
 type Proxy struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -150,7 +158,7 @@ type ProxyList struct {
 	Items           []Proxy `json:"items"`
 }
 
-// Problem is why something is not served: cause, then fix.
+// Problem describes why a configuration is not served and how to fix it.
 type Problem struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -162,11 +170,12 @@ type Problem struct {
 	Message string `json:"message,omitempty"`
 }
 
-// RefusedFrontend is a port of a LoadBalancer that a proxy doesn't serve, or not as the LoadBalancer says.
+// FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
+// specified.
 type RefusedFrontend struct {
 	// +kubebuilder:validation:MaxLength=63
 	LoadBalancer string `json:"loadBalancer"`
-	// 0: the whole LoadBalancer.
+	// port is the affected port, or 0 for the whole LoadBalancer.
 	// +optional
 	Port int32 `json:"port,omitempty"`
 	// +optional
@@ -174,23 +183,24 @@ type RefusedFrontend struct {
 	Problem  Problem            `json:"problem"`
 }
 
-// ReportedState is the state of a member that is not plainly healthy.
+// ReportedState is the state of a target or address in a ProxyReport. Healthy, serving targets are
+// not reported.
 //
 // +kubebuilder:validation:Enum=Unchecked;Unhealthy;Draining;Gone
 type ReportedState string
 
 const (
-	// ReportedUnchecked: no check has had a result yet; it is used.
+	// ReportedUnchecked means that the target has no health check result yet. It receives traffic.
 	ReportedUnchecked ReportedState = "Unchecked"
-	// ReportedUnhealthy: it fails its check.
+	// ReportedUnhealthy means that the target fails its health check.
 	ReportedUnhealthy ReportedState = "Unhealthy"
-	// ReportedDraining: it gets no new connection; some are open.
+	// ReportedDraining means that the target gets no new connections but still has open ones.
 	ReportedDraining ReportedState = "Draining"
-	// ReportedGone: it gets no new connection, and none is open.
+	// ReportedGone means that the target gets no new connections and has no open ones.
 	ReportedGone ReportedState = "Gone"
 )
 
-// ReportedMember is a member that is not plainly healthy.
+// ReportedTarget is a target that is unchecked, unhealthy, draining or drained.
 type ReportedMember struct {
 	// +kubebuilder:validation:MaxLength=253
 	TargetGroup string `json:"targetGroup"`
@@ -202,7 +212,7 @@ type ReportedMember struct {
 	TargetUID string `json:"targetUID"`
 	// +kubebuilder:validation:MaxLength=253
 	Address string `json:"address"`
-	// The check that speaks, such as HTTP:10256/healthz.
+	// check identifies the health check that produced the state, such as HTTP:10256/healthz.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1100
 	Check string        `json:"check,omitempty"`
@@ -216,27 +226,28 @@ type ReportedMember struct {
 
 // ReportedAddress is an address of this namespace that is being released.
 type ReportedAddress struct {
-	// Name of the Address.
+	// name is the name of the Address.
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
-	// UID of the Address, so that a later grant of the same address inherits nothing.
+	// uid is the UID of the Address, so that this entry does not apply to a later allocation of the
+	// same address.
 	// +kubebuilder:validation:MaxLength=64
 	UID string `json:"uid"`
-	// Draining or Gone.
+	// state is Draining or Gone.
 	State ReportedState `json:"state"`
 	// +optional
 	OpenConnections int64 `json:"openConnections,omitempty"`
 }
 
-// ServedAddress is an address that a proxy whose hub changed goes on serving for
-// a LoadBalancer of this namespace, though the hub's ledger doesn't grant it to that.
+// AddressClaim is an address that a proxy still serves for a LoadBalancer although the restored or
+// replaced hub has no matching allocation.
 type ServedAddress struct {
-	// Name of the Address, whether there is one or not.
+	// address is the name of the Address object, which may not exist.
 	// +kubebuilder:validation:MaxLength=253
 	Address string `json:"address"`
 	// +kubebuilder:validation:MaxLength=63
 	LoadBalancer string `json:"loadBalancer"`
-	// Protocol/port, such as TCP/80.
+	// ports lists the served ports, such as TCP/80.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +kubebuilder:validation:items:Pattern=`^(TCP|UDP|SCTP)/[0-9]{1,5}$`
@@ -245,15 +256,15 @@ type ServedAddress struct {
 	Ports []string `json:"ports,omitempty"`
 }
 
-// MissingServedAddress is one that is served for a LoadBalancer of a namespace that the hub hasn't.
+// OrphanedAddressClaim is an AddressClaim for a namespace that is missing from the hub.
 type MissingServedAddress struct {
 	// +kubebuilder:validation:MaxLength=63
 	Namespace     string `json:"namespace"`
 	ServedAddress `json:",inline"`
 }
 
-// ProxyReport holds what a proxy can't or doesn't plainly do for one
-// namespace. Without exceptions it does not exist. It is named after its Proxy.
+// ProxyReport lists a proxy's exceptions for one namespace, such as rejected ports and unhealthy or
+// draining targets. It is named after the Proxy and exists only while there is something to report.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion
@@ -265,7 +276,8 @@ type ProxyReport struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	// Boot of the process that says so; an entry of an older boot is void.
+	// instanceID identifies the proxy process that wrote the report. Reports from earlier instances
+	// are ignored.
 	// +kubebuilder:validation:MaxLength=64
 	Boot string `json:"boot"`
 	// +optional
@@ -286,18 +298,20 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	Addresses []ReportedAddress `json:"addresses,omitempty"`
-	// What is served here against the hub's ledger, while the hub is not the one that it was.
+	// addressClaims lists addresses that the proxy serves without a matching allocation after a hub
+	// restore or replacement.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	Serves []ServedAddress `json:"serves,omitempty"`
-	// What is served so for namespaces that the hub hasn't, and that take no report therefore: in the namespace
-	// fairlead-system alone.
+	// orphanedAddressClaims lists the address claims for namespaces that are missing from the hub. It
+	// is set only in the fairlead-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	ServesMissing []MissingServedAddress `json:"servesMissing,omitempty"`
-	// There were more entries than fit: this report proves nothing.
+	// truncated is true if entries were omitted because of size limits. The manager does not accept a
+	// truncated report as an acknowledgment.
 	// +optional
 	Truncated bool `json:"truncated,omitempty"`
 }

@@ -8,29 +8,31 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TargetState is what the writer of a TargetGroup wants of a target.
+// TargetState is the desired state of a target.
 //
 // +kubebuilder:validation:Enum=Serving;Draining
 type TargetState string
 
 const (
-	// TargetServing takes new connections while it is healthy.
+	// TargetServing means that the target gets new connections while it is healthy.
 	TargetServing TargetState = "Serving"
-	// TargetDraining takes no new connection; open ones run on, at most for drainFor.
+	// TargetDraining means that the target gets no new connections. Existing ones stay open for up to
+	// drainTimeout.
 	TargetDraining TargetState = "Draining"
 )
 
-// Target is a host that traffic can go to. It has no port: each LoadBalancer brings its own.
+// Target is a host that can receive traffic. Each LoadBalancer specifies the ports.
 type Target struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
-	// UID of what the target stands for; a reborn name has a new one.
+	// uid is the UID of the object that the target represents. It distinguishes a recreated object
+	// with the same name.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=64
 	UID string `json:"uid"`
-	// IP addresses; the first of each family is used. Or a DNS name, for a load balancer of a cloud: where there is no
-	// IP address the first name is looked up, and all its addresses are used.
+	// addresses lists IP addresses or DNS names. Proxies use the first IP address of each family. If
+	// there is none, they resolve the first name and use all of its addresses.
 	// +optional
 	// +kubebuilder:validation:MaxItems=8
 	// +kubebuilder:validation:items:MaxLength=253
@@ -39,18 +41,20 @@ type Target struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Zone string `json:"zone,omitempty"`
-	// Share of new connections, against other targets. Default: 1.
+	// weight is the target's relative share of new connections. Defaults to 1.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=256
 	Weight *int32 `json:"weight,omitempty"`
-	// What the target's cluster says of its readiness, for outputs that check nothing themselves. Default: true.
+	// ready is the readiness reported by the target's cluster. It is used by backends that run no
+	// health checks. Defaults to true.
 	// +optional
 	Ready *bool `json:"ready,omitempty"`
-	// Default: Serving.
+	// state is the desired state of the target. Defaults to Serving.
 	// +optional
 	State TargetState `json:"state,omitempty"`
-	// Draining: how long open connections may run on, counted by each proxy; 0s: without bound. Default: the LoadBalancer's, else the class's drainTimeout.
+	// drainTimeout is how long each proxy keeps connections open once the target is draining. 0s
+	// means no limit. Defaults to the LoadBalancer's drainTimeout, then the class's.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainFor must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string
@@ -60,7 +64,7 @@ type Target struct {
 
 // TargetGroupSpec is a set of targets.
 type TargetGroupSpec struct {
-	// Default check for LoadBalancers that have none of their own.
+	// healthCheck is the default for LoadBalancers that do not define a health check.
 	// +optional
 	HealthCheck *clusterv1.HealthCheck `json:"healthCheck,omitempty"`
 	// +optional
@@ -70,48 +74,49 @@ type TargetGroupSpec struct {
 	Targets []Target `json:"targets,omitempty"`
 }
 
-// MemberStatus is the state of one target that is not plainly active.
+// TargetStatus is the state of a target that is not fully active.
 type MemberStatus struct {
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
 	// +kubebuilder:validation:MaxLength=64
 	UID string `json:"uid"`
-	// waiting, adding, unhealthy, draining or drained.
+	// state is one of waiting, adding, unhealthy, draining or drained.
 	// +kubebuilder:validation:MaxLength=63
 	State string `json:"state"`
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message,omitempty"`
-	// Sum over the proxies, while draining.
+	// openConnections is the number of connections to a draining target across all proxies.
 	// +optional
 	OpenConnections int64 `json:"openConnections,omitempty"`
 	// +optional
 	Since *metav1.Time `json:"since,omitempty"`
 }
 
-// TargetGroupStatus holds the members' states once for all LoadBalancers.
+// TargetGroupStatus reports the state of the targets across all LoadBalancers that select the
+// group.
 type TargetGroupStatus struct {
-	// Targets that are not plainly active.
+	// targets lists the targets that are not fully active.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +listType=map
 	// +listMapKey=name
 	Targets []MemberStatus `json:"targets,omitempty"`
-	// Active and all targets, as 2/3.
+	// targetSummary is the number of active and total targets, such as 2/3.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	Members string `json:"members,omitempty"`
 	// targetCount is the number of targets in the spec when the manager last updated this status.
 	// +optional
 	TargetCount int32 `json:"targetCount,omitempty"`
-	// Targets that the Tenant's quota.targets leaves in, as UID/addresses. When there come to be more than it allows, these are served on.
-	// Only in a Tenant's namespace.
+	// withinQuota lists the targets admitted under the Tenant's quota.targets, as UID/addresses. They
+	// keep receiving traffic when new targets exceed the quota. It is set only in Tenant namespaces.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +kubebuilder:validation:items:MaxLength=400
 	// +listType=set
 	WithinQuota []string `json:"withinQuota,omitempty"`
-	// How many of the targets are left out, for the Tenant may not have so many.
+	// overQuota is the number of targets excluded because they exceed the Tenant's quota.
 	// +optional
 	BeyondQuota int32 `json:"beyondQuota,omitempty"`
 	// +optional
@@ -121,7 +126,7 @@ type TargetGroupStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// TargetGroup holds addresses that traffic can go to, each serving or draining.
+// TargetGroup is a set of hosts that LoadBalancers can send traffic to.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -148,8 +153,8 @@ type TargetGroupList struct {
 	Items           []TargetGroup `json:"items"`
 }
 
-// Drains says whether target i gets no new connection: because it says so
-// itself, or because its whole group is disabled by annotation or being deleted.
+// IsDraining reports whether target i must get no new connections, because its state is Draining or
+// the group is disabled or being deleted.
 func (g *TargetGroup) Drains(i int) bool {
 	_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
 	return disabled || g.DeletionTimestamp != nil || g.Spec.Targets[i].State == TargetDraining
@@ -165,7 +170,8 @@ func (g *TargetGroup) HasServingTarget() bool {
 	return false
 }
 
-// CheckedByPort is why an agent has its Nodes checked by a connection to the port that traffic goes to; "": it hasn't.
+// TCPFallbackReason returns why the agent fell back to TCP health checks on node ports, or "" if it
+// did not.
 func (g *TargetGroup) CheckedByPort() string {
 	if c := g.Spec.HealthCheck; c == nil || c.Type != clusterv1.HealthCheckTCP || c.Port != 0 {
 		return ""
@@ -173,8 +179,9 @@ func (g *TargetGroup) CheckedByPort() string {
 	return g.Annotations[AnnotationCheckedByPort]
 }
 
-// ServedAddress is the one of a target's addresses that proxies report it by, whatever else it has: its first IPv4
-// address, however it is written; else its first IPv6 address; else its first name; "" if it has none.
+// PrimaryAddress returns the address that identifies the target in ProxyReports: its first IPv4
+// address, else its first IPv6 address, else its first DNS name, else "". IP addresses are in
+// canonical form.
 func (t *Target) ServedAddress() string {
 	if ip := cmp.Or(t.IPs()); ip.IsValid() {
 		return ip.String()

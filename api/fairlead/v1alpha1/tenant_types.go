@@ -4,7 +4,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Exposure names the classes behind the words of the annotation kubelb.expose.
+// Exposure maps the values of the kubelb.expose annotation to LoadBalancerClass names.
 type Exposure struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -14,7 +14,7 @@ type Exposure struct {
 	Intern string `json:"intern,omitempty"`
 }
 
-// TenantQuota bounds what a Tenant may have; nil: no bound.
+// TenantQuota limits a Tenant's resources. An unset field means no limit.
 type TenantQuota struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
@@ -42,24 +42,26 @@ const (
 	TargetTypePod TargetType = "Pod"
 )
 
-// TenantSpec says what a tenant cluster may do.
+// TenantSpec defines the permissions, defaults and quotas of a tenant cluster.
 type TenantSpec struct {
-	// Namespace of the hub that belongs to this Tenant. Default: its name. Immutable.
+	// namespace is the Tenant's namespace in the hub. Defaults to the Tenant's name. It is immutable.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
-	// +kubebuilder:validation:XValidation:rule="!format.dns1123Label().validate(self).hasValue()",message="namespace must be a namespace's name: lower-case letters, digits and hyphens, such as prod-eu"
+	// +kubebuilder:validation:XValidation:rule="!format.dns1123Label().validate(self).hasValue()",message="namespace must be a DNS label: lowercase letters, digits and hyphens, such as prod-eu"
 	Namespace string `json:"namespace,omitempty"`
-	// Domain of its host names. Default: its name below the hub's domain.
+	// domain is the DNS domain of the Tenant's hostnames. Defaults to a subdomain of the hub's
+	// domain, named after the Tenant.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Domain string `json:"domain,omitempty"`
-	// Host names that it may use beyond its own domain.
+	// hostnames lists the hostnames that the Tenant can use outside its domain.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=set
 	Hostnames []string `json:"hostnames,omitempty"`
-	// Where its targets may lie. A target elsewhere gets no traffic.
+	// targetCIDRs restricts the Tenant's target addresses. Targets outside these ranges get no
+	// traffic.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=49
@@ -67,16 +69,17 @@ type TenantSpec struct {
 	// +listType=atomic
 	TargetCIDRs []string `json:"targetCIDRs,omitempty"`
 	// targetType applies to Services without the fairlead.dev/target-type annotation. Pod requires
-	// Pod IPs that are routable from the proxies and within targetCIDRs. Default: NodePort.
+	// Pod IPs that are routable from the proxies and within targetCIDRs. Defaults to NodePort.
 	// +optional
 	TargetType TargetType `json:"targetType,omitempty"`
-	// LoadBalancerClasses that it may use. Empty: all.
+	// classes lists the LoadBalancerClasses that the Tenant can use. If it is empty, all are allowed.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=set
 	Classes []string `json:"classes,omitempty"`
-	// Class of LoadBalancers that name none. Default: the hub's default class.
+	// defaultClass applies to LoadBalancers that specify no class. Defaults to the hub's default
+	// class.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	DefaultClass string `json:"defaultClass,omitempty"`
@@ -84,12 +87,12 @@ type TenantSpec struct {
 	Exposure *Exposure `json:"exposure,omitempty"`
 	// +optional
 	Quota *TenantQuota `json:"quota,omitempty"`
-	// A suspended Tenant keeps its objects and addresses; nothing of it is served.
+	// suspend stops serving the Tenant's traffic but keeps its objects and addresses.
 	// +optional
 	Suspend bool `json:"suspend,omitempty"`
 }
 
-// TenantUsage counts what a Tenant has.
+// TenantUsage counts the resources that a Tenant uses.
 type TenantUsage struct {
 	// +optional
 	LoadBalancers int32 `json:"loadBalancers"`
@@ -101,9 +104,10 @@ type TenantUsage struct {
 	Targets int32 `json:"targets"`
 }
 
-// TenantStatus is what the manager knows of a tenant cluster.
+// TenantStatus is the observed state of a tenant cluster.
 type TenantStatus struct {
-	// UID of the cluster's kube-system namespace, bound at the agent's first contact.
+	// clusterUID is the UID of the cluster's kube-system namespace, recorded when the agent first
+	// connects.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	ClusterUID string `json:"clusterUID,omitempty"`
@@ -112,11 +116,11 @@ type TenantStatus struct {
 	AgentVersion string `json:"agentVersion,omitempty"`
 	// +optional
 	Usage *TenantUsage `json:"usage,omitempty"`
-	// The hub's present epoch; it rises when proxies find that the hub is not the one that it was.
+	// hubEpoch is a counter that increases when proxies detect that the hub was restored or replaced.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	HubEpoch int64 `json:"hubEpoch,omitempty"`
-	// The epoch in which this Tenant's agent has written all its objects again.
+	// agentEpoch is the latest hubEpoch in which the agent resynchronized all of its objects.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	AgentEpoch int64 `json:"agentEpoch,omitempty"`
@@ -127,7 +131,7 @@ type TenantStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Tenant is a cluster whose Services, Ingresses and Gateways this hub serves.
+// Tenant represents a cluster whose Services this hub serves.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -139,8 +143,8 @@ type TenantStatus struct {
 // +kubebuilder:printcolumn:name="Addresses",type=integer,JSONPath=`.status.usage.addresses`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must have 63 characters at most, for it is also a label value: choose a shorter one"
-// +kubebuilder:validation:XValidation:rule="(has(self.spec) && has(self.spec.__namespace__)) || !self.metadata.name.contains('.')",message="metadata.name must have no dots, for it becomes a namespace: choose another, or set spec.namespace"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters because it is used as a label value"
+// +kubebuilder:validation:XValidation:rule="(has(self.spec) && has(self.spec.__namespace__)) || !self.metadata.name.contains('.')",message="metadata.name must not contain dots unless spec.namespace is set"
 // +kubebuilder:validation:XValidation:rule="(has(self.spec) && has(self.spec.__namespace__) ? self.spec.__namespace__ : self.metadata.name) == (has(oldSelf.spec) && has(oldSelf.spec.__namespace__) ? oldSelf.spec.__namespace__ : oldSelf.metadata.name)",message="spec.namespace is immutable: create another Tenant"
 type Tenant struct {
 	metav1.TypeMeta   `json:",inline"`
@@ -159,7 +163,7 @@ type TenantList struct {
 	Items           []Tenant `json:"items"`
 }
 
-// NamespaceName is the namespace of the hub that belongs to the Tenant.
+// NamespaceName returns the Tenant's namespace in the hub.
 func (t *Tenant) NamespaceName() string {
 	if t.Spec.Namespace != "" {
 		return t.Spec.Namespace
@@ -167,7 +171,8 @@ func (t *Tenant) NamespaceName() string {
 	return t.Name
 }
 
-// Cluster is the UID of the cluster that the Tenant is bound to: a person's word before the first contact's. Empty: none yet.
+// BoundClusterUID returns the UID of the cluster that the Tenant is bound to, or "" if it is
+// unbound. The annotation overrides the status.
 func (t *Tenant) Cluster() string {
 	if uid := t.Annotations[AnnotationClusterUID]; uid != "" {
 		return uid

@@ -1,32 +1,36 @@
 package v1alpha1
 
-// SystemNamespace of the hub holds the Leases of proxies and managers.
+// SystemNamespace is the hub namespace that holds the Leases of proxies and managers.
 const SystemNamespace = "fairlead-system"
 
-// Identities of proxies. The hub lets an identity write the Proxy, the
-// ProxyReports and the Lease of its own name only.
+// Proxy identities. An admission policy restricts each identity to the Proxy, ProxyReports and
+// Lease with its name.
 const (
-	// ProxyNamespace of the hub holds a ServiceAccount for each proxy, of the proxy's name.
+	// ProxyNamespace is the hub namespace that holds one ServiceAccount per proxy, named after the
+	// proxy.
 	ProxyNamespace = "fairlead-proxies"
-	// ProxyGroup is that of proxies without a ServiceAccount, whose user name is ProxyUserPrefix and the proxy's name.
+	// ProxyGroup is the group of proxies that authenticate without a ServiceAccount. Their user name
+	// is ProxyUserPrefix followed by the proxy name.
 	ProxyGroup      = "fairlead:proxies"
 	ProxyUserPrefix = "fairlead:proxy:"
 )
 
 // Labels.
 const (
-	// LabelTargets tells an agent's TargetGroups apart by what they mirror; value "nodes" for the cluster's Nodes,
-	// else the name of the LoadBalancer that sends to another load balancer's address.
+	// LabelTargets identifies the source of an agent's TargetGroup. The value is "nodes" for the
+	// cluster's Nodes, or the LoadBalancer's name if the target is another load balancer.
 	LabelTargets = "fairlead.dev/targets"
 	// LabelPods identifies the set of TargetGroups with the Pods of one Service and its target ports.
 	LabelPods = "fairlead.dev/pods"
-	// LabelFor names the LoadBalancer that a generated TargetGroup, or the hub's Service or EndpointSlice, was made for.
+	// LabelLoadBalancerName names the LoadBalancer that a TargetGroup, Service or EndpointSlice was
+	// generated for.
 	LabelFor = "fairlead.dev/for"
-	// LabelGeneratedFrom marks a TargetGroup that the manager made, by the kind that its targets are of.
+	// LabelGeneratedFrom marks a TargetGroup that the manager generated. The value is the kind of its
+	// targets.
 	LabelGeneratedFrom = "fairlead.dev/generated-from"
-	// LabelCluster names the Cluster whose Machines a TargetGroup was made from.
+	// LabelCluster names the Cluster whose Machines are in a TargetGroup.
 	LabelCluster = "fairlead.dev/cluster"
-	// LabelTenant marks what the manager made for a Tenant, by the Tenant's name.
+	// LabelTenant names the Tenant that the manager created an object for.
 	LabelTenant = "fairlead.dev/tenant"
 )
 
@@ -35,19 +39,22 @@ const TargetsNodes = "nodes"
 
 // Annotations.
 const (
-	// AnnotationOrigin names what an agent made an object from, as Service/namespace/name, or LoadBalancer/namespace/name.
+	// AnnotationOrigin identifies the source of an object that an agent created, as
+	// Service/namespace/name or LoadBalancer/namespace/name.
 	AnnotationOrigin = "fairlead.dev/origin"
-	// AnnotationOriginUID is the UID of the same object.
+	// AnnotationOriginUID is the UID of the object in AnnotationOrigin.
 	AnnotationOriginUID = "fairlead.dev/origin-uid"
-	// AnnotationImplementedBy on a LoadBalancer is the provider object that the manager gave it, or has it adopt, as KIND.GROUP/NAME.
+	// AnnotationImplementedBy on a LoadBalancer identifies the provider object that the manager
+	// created or adopted for it, as KIND.GROUP/NAME.
 	AnnotationImplementedBy = "fairlead.dev/implemented-by"
-	// AnnotationTemplate on a provider object names the template that the manager made it from. Without it a person made it.
+	// AnnotationClonedFromTemplate names the template that the manager created a provider object
+	// from. Objects created by users do not have it.
 	AnnotationTemplate = "fairlead.dev/made-from-template"
 	// AnnotationDefaultClass marks the default LoadBalancerClass with the value "true".
 	AnnotationDefaultClass = "fairlead.dev/is-default-class"
 	// AnnotationClass on a tenant's Service chooses its LoadBalancerClass where spec.loadBalancerClass is not set.
 	AnnotationClass = "fairlead.dev/class"
-	// AnnotationAddresses on a tenant's Service names wanted addresses, separated by commas.
+	// AnnotationAddresses on a tenant's Service is a comma-separated list of requested addresses.
 	AnnotationAddresses = "fairlead.dev/addresses"
 	// AnnotationAddressPool on a tenant's Service chooses AddressPools, separated by commas.
 	AnnotationAddressPool = "fairlead.dev/address-pool"
@@ -57,44 +64,51 @@ const (
 	AnnotationTargetType = "fairlead.dev/target-type"
 	// AnnotationDrainTimeout on a tenant's Service is its drain timeout.
 	AnnotationDrainTimeout = "fairlead.dev/drain-timeout"
-	// AnnotationExposeNodePort on a tenant's Service of type NodePort asks for a LoadBalancer: "true", or what
-	// spec.loadBalancerClass would be, which that type may not have.
+	// AnnotationExposeNodePort requests a LoadBalancer for a NodePort Service. The value is "true" or
+	// a load balancer class, because NodePort Services cannot set spec.loadBalancerClass.
 	AnnotationExposeNodePort = "fairlead.dev/expose-nodeport"
-	// AnnotationExposeLoadBalancer on a tenant's Service that another load balancer serves asks for a LoadBalancer that sends there,
-	// with the same values; "false" keeps it out of what an agent exposes.
+	// AnnotationExposeLoadBalancer requests a LoadBalancer in front of a Service's existing load
+	// balancer. The value is "true", a load balancer class, or "false" to opt out.
 	AnnotationExposeLoadBalancer = "fairlead.dev/expose-loadbalancer"
-	// AnnotationPublished on a tenant's Service is where the hub serves it, addresses with commas between, where status.loadBalancer
-	// may not say so: it may have none, or it is another's.
+	// AnnotationPublishedAddresses is a comma-separated list of the addresses at which the hub serves
+	// a Service. The agent sets it if the Service cannot have status.loadBalancer or another
+	// controller owns that field.
 	AnnotationPublished = "fairlead.dev/published-addresses"
 	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
 	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
-	// AnnotationSeq beside it is the Proxy.status.seq that belongs to it: who hasn't seen that status knows nothing of
-	// its exceptions, and must not believe what the Lease repeats.
+	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence at renewal. Readers must
+	// ignore the Lease's resource versions until they have seen that status, or they could miss
+	// reported failures.
 	AnnotationSeq = "fairlead.dev/seq"
-	// AnnotationBoot on a proxy's Lease is the boot that renews it.
+	// AnnotationInstanceID on a proxy's Lease identifies the process that renews it.
 	AnnotationBoot = "fairlead.dev/boot"
-	// AnnotationAsked on a Proxy is a manager's question, a word that is new each time: it has not heard of this proxy since it
-	// started, and the proxy is to renew its Lease at once.
+	// AnnotationRenewRequest on a Proxy asks it to renew its Lease immediately. A manager sets a
+	// unique value if it has seen no renewal since it started.
 	AnnotationAsked = "fairlead.dev/asked"
-	// AnnotationLoadBalancer on a tenant's Service names its LoadBalancer in the hub. It comes and goes with the finalizer.
+	// AnnotationLoadBalancer on a tenant's Service names its LoadBalancer in the hub. The agent adds
+	// and removes it together with the finalizer.
 	AnnotationLoadBalancer = "fairlead.dev/loadbalancer"
 	// AnnotationVersion on the Lease of an agent, or of the leading manager, is its version.
 	AnnotationVersion = "fairlead.dev/version"
-	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. On a Tenant a person
-	// writes there which cluster it is bound to from now on, whatever its status says.
+	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. An
+	// operator can set it on a Tenant to override status.clusterUID.
 	AnnotationClusterUID = "fairlead.dev/cluster-uid"
-	// AnnotationRefused on an agent's Lease is the word of an agent whose cluster the Tenant is not bound to, and all that
-	// it writes: its cluster's UID, a blank, and when it last asked.
+	// AnnotationRejectedCluster is set on the agent Lease by an agent whose cluster the Tenant is not
+	// bound to. Such an agent writes nothing else. The value is its cluster UID and the time of its
+	// last attempt, separated by a space.
 	AnnotationRefused = "fairlead.dev/refused"
-	// AnnotationEpoch on an agent's Lease is the hub's epoch in which it has written all its objects again.
+	// AnnotationEpoch on an agent's Lease is the latest hub epoch in which the agent resynchronized
+	// all of its objects.
 	AnnotationEpoch = "fairlead.dev/epoch"
-	// AnnotationHeldUntil on an Address whose holder is missing is when the Address is given up, in RFC 3339; an earlier time may be written.
+	// AnnotationRetainUntil is the RFC 3339 time at which an Address with a missing LoadBalancer is
+	// released. An operator can set an earlier time.
 	AnnotationHeldUntil = "fairlead.dev/held-until"
-	// AnnotationCheckedByPort on a TargetGroup of Nodes is why its agent has them checked at the port that traffic goes to.
+	// AnnotationTCPHealthCheckFallback on a TargetGroup of Nodes explains why the agent fell back to
+	// TCP health checks on node ports.
 	AnnotationCheckedByPort = "fairlead.dev/checked-by-port"
 )
 
-// FinalizerInUse holds the deletion of a LoadBalancerClass or an AddressPool while something uses it.
+// FinalizerInUse blocks the deletion of a LoadBalancerClass or AddressPool that is in use.
 const FinalizerInUse = "fairlead.dev/in-use"
 
 // AgentLease is the name of an agent's Lease in its Tenant's namespace.

@@ -1,6 +1,6 @@
-// Package v1beta1 holds the kinds that Fairlead serves in the group
-// infrastructure.cluster.x-k8s.io: UnmanagedCluster, infrastructure of Cluster
-// API's contract v1beta2 that nobody manages, and its template for ClusterClasses.
+// Package v1beta1 contains Fairlead's types in the infrastructure.cluster.x-k8s.io group.
+// UnmanagedCluster and its template implement the Cluster API v1beta2 contract for clusters that
+// need no infrastructure.
 //
 // +kubebuilder:object:generate=true
 // +groupName=infrastructure.cluster.x-k8s.io

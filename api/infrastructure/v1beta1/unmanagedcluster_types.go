@@ -4,10 +4,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// UnmanagedClusterSpec has nothing to say: nobody manages the infrastructure, and the endpoint is the Cluster's.
+// UnmanagedClusterSpec is empty, because there is nothing to provision and the Cluster holds the
+// endpoint.
 type UnmanagedClusterSpec struct{}
 
-// UnmanagedClusterStatus is what Cluster API's contract for InfraClusters asks for.
+// UnmanagedClusterStatus implements the Cluster API InfraCluster contract.
 type UnmanagedClusterStatus struct {
 	// +optional
 	Initialization *Initialization `json:"initialization,omitempty"`
@@ -18,33 +19,36 @@ type UnmanagedClusterStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Initialization is how far the infrastructure was ever.
+// Initialization reports the initial provisioning of the infrastructure.
 type Initialization struct {
-	// The Cluster has, or had, an endpoint. It stays true, as Cluster API wants it.
+	// provisioned is true once the Cluster has an endpoint. As Cluster API requires, it is never
+	// reset.
 	Provisioned bool `json:"provisioned"`
 }
 
-// Conditions of an UnmanagedCluster, and their reasons. Each comment says what the user does.
+// Condition types and reasons of an UnmanagedCluster.
 const (
-	// ConditionReady: its Cluster has an endpoint. Cluster API shows it as the Cluster's InfrastructureReady.
+	// ConditionReady is true if the Cluster has an endpoint. Cluster API mirrors it as
+	// InfrastructureReady.
 	ConditionReady = "Ready"
-	// ConditionPaused: it, or its Cluster, is paused, and nothing else is written.
+	// ConditionPaused is true if the object or its Cluster is paused, which stops other updates.
 	ConditionPaused = "Paused"
 
-	// ReasonReady asks nothing of anybody.
+	// ReasonReady indicates success.
 	ReasonReady = "Ready"
-	// ReasonWaitingForCluster: no Cluster owns it; name it in spec.infrastructureRef of one, and Cluster API sees to the rest.
+	// ReasonWaitingForCluster: no Cluster owns this object; refer to it in a Cluster's
+	// spec.infrastructureRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
-	// ReasonWaitingForEndpoint: the Cluster has no endpoint, and nobody who runs its control plane makes one; make a ClusterEndpoint, or set
-	// the Cluster's spec.controlPlaneEndpoint.
+	// ReasonWaitingForEndpoint: the Cluster has no endpoint and its control plane provider supplies
+	// none; create a ClusterEndpoint, or set the Cluster's spec.controlPlaneEndpoint.
 	ReasonWaitingForEndpoint = "WaitingForEndpoint"
-	// ReasonPaused and ReasonNotPaused ask nothing of anybody.
+	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.
 	ReasonPaused    = "Paused"
 	ReasonNotPaused = "NotPaused"
 )
 
-// UnmanagedCluster is infrastructure that nobody manages, as a Cluster API Cluster refers to it in spec.infrastructureRef. It is
-// provisioned as soon as the Cluster has an endpoint.
+// UnmanagedCluster is a placeholder for the spec.infrastructureRef of a Cluster that needs no
+// infrastructure. It is provisioned as soon as the Cluster has an endpoint.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status

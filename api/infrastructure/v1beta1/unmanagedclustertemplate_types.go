@@ -4,13 +4,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// UnmanagedClusterTemplateSpec is what is made from a template.
+// UnmanagedClusterTemplateSpec holds the template for UnmanagedClusters.
 type UnmanagedClusterTemplateSpec struct {
 	// +required
 	Template UnmanagedClusterTemplateResource `json:"template"`
 }
 
-// UnmanagedClusterTemplateResource is an UnmanagedCluster that is to be.
+// UnmanagedClusterTemplateResource describes the UnmanagedCluster to create.
 type UnmanagedClusterTemplateResource struct {
 	// +optional
 	ObjectMeta *ObjectMeta `json:"metadata,omitempty"`
@@ -18,7 +18,7 @@ type UnmanagedClusterTemplateResource struct {
 	Spec UnmanagedClusterSpec `json:"spec,omitempty"`
 }
 
-// ObjectMeta is the metadata that a template may give.
+// ObjectMeta is the metadata of objects created from a template.
 type ObjectMeta struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
@@ -28,8 +28,8 @@ type ObjectMeta struct {
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-// UnmanagedClusterTemplate is what a ClusterClass refers to in spec.infrastructure.templateRef, where nobody manages the
-// infrastructure: a ClusterClass can't leave that out.
+// UnmanagedClusterTemplate is a placeholder for the required spec.infrastructure.templateRef of a
+// ClusterClass whose clusters need no infrastructure.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion

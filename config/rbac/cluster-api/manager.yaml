@@ -1,28 +1,29 @@
-# What `fairlead manager` may do beside ../hub in a hub that Cluster API runs in. Apply it there only: it reads Secrets.
+# Additional manager permissions for a hub that runs Cluster API. They include reading Secrets, so apply
+# them only to such hubs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-cluster-api
 rules:
-# What these say in spec.controlPlaneEndpoint, which owns the ClusterEndpoint that mirrors it.
+# Read spec.controlPlaneEndpoint to find the owner of a generated ClusterEndpoint.
 - apiGroups: [controlplane.cluster.x-k8s.io, infrastructure.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]
-# The InfraClusters that must be told, where somebody made a ClusterEndpoint.
+# Copy a ClusterEndpoint to the InfraClusters that require it.
 - apiGroups: [infrastructure.cluster.x-k8s.io]
   resources: [awsclusters, azureclusters, hetznerclusters, metal3clusters, openstackclusters, proxmoxclusters]
   verbs: [patch]
-# The LoadBalancer of a Cluster whose annotation names a class.
+# Manage the LoadBalancer that a Cluster requests with the class annotation.
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [create]
-# Those that ClusterEndpoints name in spec.serviceRef.
+# Resolve the spec.serviceRef of ClusterEndpoints.
 - apiGroups: [""]
   resources: [services]
   verbs: [get]
-# Whether a Cluster's kubeconfig exists: its metadata alone is asked for. Without this right an endpoint that a Cluster has
-# counts as in use, and another takes its place only with the annotation fairlead.dev/accept-endpoint. Of Clusters with an
-# ExternalControlPlane the kubeconfig is read and used; without this right none of these is available.
+# Check whether a Cluster's kubeconfig Secret exists. Without this permission, every existing endpoint
+# counts as in use, and replacing it requires the fairlead.dev/accept-endpoint annotation. Secret data
+# is read only for ExternalControlPlanes, which cannot become available without it.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get]

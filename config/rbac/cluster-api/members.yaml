@@ -1,15 +1,14 @@
-# What `fairlead manager` may do beside ../hub to follow Machines behind LoadBalancers. Leave it out where no LoadBalancer has
-# Machines as its targets.
+# Additional manager permissions, needed only if LoadBalancers have Machine targets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-members
 rules:
-# Their hooks, their states, and the label that names the LoadBalancer of their control plane.
+# Set deletion hooks, state annotations and the control plane LoadBalancer label.
 - apiGroups: [cluster.x-k8s.io]
   resources: [machines]
   verbs: [get, list, watch, patch]
-# Where these go.
+# Manage the generated TargetGroups.
 - apiGroups: [fairlead.dev]
   resources: [targetgroups]
   verbs: [create, patch, delete]

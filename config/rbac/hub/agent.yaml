@@ -1,5 +1,5 @@
-# What an agent may do in its Tenant's namespace of the hub. The manager binds it there.
-# No status, no Secret, nobody else's Lease.
+# Agent permissions in the hub. The manager binds this role in each Tenant's namespace. It excludes
+# status updates, Secrets and other Leases.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

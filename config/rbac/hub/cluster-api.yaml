@@ -1,18 +1,19 @@
-# What `fairlead manager` may do with ClusterEndpoints and Clusters. It watches both, and does no work before it may. Where Cluster API
-# doesn't run, this is idle; where it does, ../cluster-api belongs to it.
+# Manager permissions for ClusterEndpoints and Clusters. The manager does not start reconciling until it
+# can watch both. If the hub runs Cluster API, also apply ../cluster-api. Otherwise, this role is
+# unused.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-manager-cluster-api
 rules:
-# endpoint: ClusterEndpoints that mirror a Cluster, where nobody made one.
+# Generate ClusterEndpoints for Clusters that have none.
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusterendpoints]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusterendpoints/status]
   verbs: [patch]
-# spec.controlPlaneEndpoint.
+# Set spec.controlPlaneEndpoint.
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusters]
   verbs: [get, list, watch, patch]

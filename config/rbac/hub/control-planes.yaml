@@ -1,5 +1,5 @@
-# What `fairlead manager` may do with control planes and infrastructure that somebody else runs, of Cluster API's Clusters. Where Cluster
-# API doesn't run, this is idle; where it does, ../cluster-api belongs to it, which lets the manager read the kubeconfigs.
+# Manager permissions for ExternalControlPlanes and UnmanagedClusters. If the hub runs Cluster API, also
+# apply ../cluster-api for access to kubeconfig Secrets. Otherwise, this role is unused.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,9 +1,8 @@
-# Fair shares of the hub's API server: manager and proxies don't wait for tenants, and no tenant waits for another. Levels have
-# seats of their own, by their shares of all (--max-requests-inflight and --max-mutating-requests-inflight together), and within
-# a level each user has queues of its own.
+# API Priority and Fairness settings that keep a tenant from delaying the manager, the proxies or other
+# tenants. Each priority level gets a share of the API server's concurrency and queues requests by user.
 #
-# Nobody here lends: what is lent comes back after ten seconds only. Tenants don't borrow either; manager and proxies may borrow
-# what levels of others lend.
+# These levels do not lend seats, because reclaiming them takes ten seconds. Only the manager and
+# proxies can borrow from other levels.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: PriorityLevelConfiguration
 metadata:
@@ -20,8 +19,8 @@ spec:
         handSize: 6
         queueLengthLimit: 200
 ---
-# Queues take turns. A tenant has two of them, by chance: one that asks faster than it is answered fills its two, and is then told
-# to wait (429); another whose two are the same is rare, and waits for two requests before each of its own.
+# Shuffle sharding assigns each tenant two queues. A tenant that sends too many requests fills them and
+# gets HTTP 429. Two tenants rarely share both queues.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: PriorityLevelConfiguration
 metadata:
@@ -71,7 +70,8 @@ spec:
     - verbs: ["*"]
       nonResourceURLs: ["*"]
 ---
-# Whoever else asks for our kinds: agents, and people. It comes after Kubernetes' own flows and before those for all the rest.
+# Matches all other requests for Fairlead resources, from agents and users. It ranks after the
+# Kubernetes system FlowSchemas and before the catch-all ones.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:

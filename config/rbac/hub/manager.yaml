@@ -1,46 +1,46 @@
-# What `fairlead manager` may do in the hub. The least that its controllers use.
+# The minimum permissions that the manager needs in the hub.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-manager
 rules:
-# loadbalancer: default class, finalizer, granted address; status.
+# Set the default class, finalizer, allocated addresses and status.
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [get, list, watch, patch, delete]
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers/status]
   verbs: [patch]
-# Classes with spec.service: a Service without selector, and where it sends.
+# Manage Services and EndpointSlices for classes with spec.service.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, update, delete]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [get, list, watch, create, update, delete]
-# The ledger.
+# Record address allocations.
 - apiGroups: [fairlead.dev]
   resources: [addresses]
   verbs: [get, list, watch, create, update, delete]
 - apiGroups: [fairlead.dev]
   resources: [targetgroups, proxyreports]
   verbs: [get, list, watch]
-# spec.fenced of one that can't serve, or serves what it must not, and the question to one that was not heard of.
+# Fence proxies and request Lease renewals.
 - apiGroups: [fairlead.dev]
   resources: [proxies]
   verbs: [get, list, watch, patch]
-# spec.machineRef of a proxy that is silent.
+# Check whether the Machine of an unreachable proxy still exists.
 - apiGroups: [cluster.x-k8s.io]
   resources: [machines]
   verbs: [get, list]
-# Their finalizers: they are held while in use.
+# Set the finalizer that blocks deletion while the object is in use.
 - apiGroups: [fairlead.dev]
   resources: [addresspools, loadbalancerclasses]
   verbs: [get, list, watch, patch]
 - apiGroups: [fairlead.dev]
   resources: [addresspools/status, loadbalancerclasses/status, targetgroups/status, tenants/status]
   verbs: [patch]
-# tenant: finalizer, namespace, the agent's identity and rights.
+# Manage each Tenant's finalizer, namespace, and agent ServiceAccount and RBAC.
 - apiGroups: [fairlead.dev]
   resources: [tenants]
   verbs: [get, list, watch, patch]
@@ -56,12 +56,12 @@ rules:
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [rolebindings, clusterroles, clusterrolebindings]
   verbs: [get, list, watch, create, patch, delete]
-# Agents get the role fairlead-agent in their namespace, and nothing that the manager has not.
+# Bind the fairlead-agent role in Tenant namespaces.
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterroles]
   verbs: [bind]
   resourceNames: [fairlead-agent]
-# Who is alive: proxies and agents. The manager's own Lease is in a Role.
+# Watch the heartbeats of proxies and agents. A separate Role covers leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch]

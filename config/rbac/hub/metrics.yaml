@@ -1,4 +1,4 @@
-# --metrics-secure: manager and proxies ask the hub whose token it is that wants their metrics, and whether it may.
+# With --metrics-secure, the manager and proxies authenticate and authorize scrapes through the hub.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -30,7 +30,7 @@ subjects:
   apiGroup: rbac.authorization.k8s.io
   name: fairlead:proxies
 ---
-# Whoever reads metrics. Bind it to your Prometheus.
+# Allows reading metrics. Bind this role to the Prometheus ServiceAccount.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,4 +1,4 @@
-# Leases of managers and proxies, and the manager's identity.
+# Holds the manager's ServiceAccount and the Leases of managers and proxies.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -6,7 +6,8 @@ metadata:
   labels:
     pod-security.kubernetes.io/enforce: restricted
 ---
-# Identities of proxies, a ServiceAccount each, and nothing else: every account in here has a proxy's rights.
+# Holds one ServiceAccount per proxy. Do not use it for anything else: every ServiceAccount in it has
+# proxy permissions.
 apiVersion: v1
 kind: Namespace
 metadata:

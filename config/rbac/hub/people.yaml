@@ -1,7 +1,7 @@
-# Roles for people. Nobody has them until you bind them.
+# Roles for users. None is bound by default.
 #
-# Whoever runs the hub: all that Fairlead's manual asks of him. A ClusterRoleBinding gives it. What the manager and the proxies
-# write he reads, and writes where a command of the manual does: an Address that is to be given up, a Proxy that is fenced or deleted.
+# The first role is for hub operators. Bind it with a ClusterRoleBinding. Objects written by the manager
+# and proxies are read-only, except to release an Address or to fence or delete a Proxy.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -31,7 +31,7 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch]
-# Who is who: tenants' namespaces and the accounts of agents and proxies, to which tokens are given.
+# Access tenant namespaces and the ServiceAccounts of agents and proxies.
 - apiGroups: [""]
   resources: [namespaces, resourcequotas, events]
   verbs: [get, list, watch]
@@ -45,8 +45,9 @@ rules:
   resources: [subjectaccessreviews]
   verbs: [create]
 ---
-# Objects of providers' kinds, which providers bring in ClusterRoles with this label. A ClusterRoleBinding gives it to operators; a RoleBinding to whoever
-# operates Clusters in a namespace. Never give it to a Tenant's people: an object of a provider names load balancers to adopt, and credentials.
+# Aggregates the ClusterRoles that providers ship with this label. Bind it cluster-wide for hub
+# operators, or in a namespace for the users who manage its Clusters. Never bind it to tenant users:
+# provider objects can refer to credentials and adopt existing load balancers.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -56,8 +57,8 @@ aggregationRule:
   - matchLabels:
       fairlead.dev/aggregate-to-operator: "true"
 ---
-# Whoever owns a tenant's namespace of the hub. A RoleBinding in that namespace gives it: no status, nobody else's namespace, none of the
-# operator's kinds. The agent's Lease he only reads.
+# For tenant administrators. Bind it with a RoleBinding in the Tenant's namespace. It excludes status
+# updates and cluster-scoped resources, and the agent's Lease is read-only.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,6 +1,6 @@
-# What `fairlead manager` may do with provider kinds (docs/providers.md): nothing before a provider says so of its own kinds, in a
-# ClusterRole with this label. So it can't reach other kinds of their group, such as a cloud's InfraClusters, whatever a
-# LoadBalancer refers to.
+# Manager permissions for provider resources, aggregated from ClusterRoles with this label. Each
+# provider lists its resources explicitly, so a LoadBalancer cannot make the manager access others in
+# the same API group, such as InfraClusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

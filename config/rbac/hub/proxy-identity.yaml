@@ -1,9 +1,9 @@
-# An identity of a proxy writes under that proxy's name only: nobody may say of another
-# proxy that it serves, or that it has let go of an address or a member. Nor does it take a fence off itself.
+# Restricts each proxy to writing objects with its name, so that it cannot acknowledge changes or
+# releases for another proxy. A proxy also cannot remove its fence.
 #
-# The name is in the user name: of a ServiceAccount in fairlead-proxies it is the account's, else
-# (client certificates, OIDC) the group is fairlead:proxies and the user fairlead:proxy:NAME.
-# Whoever has the role fairlead-proxy has it by these groups, and is bound by this policy.
+# The proxy name is that of its ServiceAccount in fairlead-proxies. With client certificates or OIDC,
+# the user is fairlead:proxy:NAME in the group fairlead:proxies. The fairlead-proxy role is bound to the
+# same groups that this policy matches.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -37,16 +37,16 @@ spec:
   validations:
   - expression: variables.self != '' && variables.name == variables.self
     messageExpression: >-
-      variables.self == '' ? variables.user + ' names no proxy: a user of group fairlead:proxies is called fairlead:proxy:NAME' :
-      variables.user + ' is the identity of proxy ' + variables.self + ' and may not write ' + variables.name + ': start the proxy with --name=' + variables.self + ', or give it an identity of its own'
+      variables.self == '' ? variables.user + ' is not a valid proxy user name: users in group fairlead:proxies must be named fairlead:proxy:NAME' :
+      variables.user + ' is the identity of proxy ' + variables.self + ' and may not write ' + variables.name + ': start the proxy with --name=' + variables.self + ', or give it separate credentials'
     reason: Forbidden
   - expression: variables.self != 'fairlead-manager'
-    message: a proxy can't be called fairlead-manager, which is the name of the managers' Lease
+    message: a proxy cannot be named fairlead-manager, which is the name of the managers' Lease
     reason: Forbidden
   - expression: >-
       request.resource.resource != 'proxies' || request.operation != 'UPDATE' ||
       object.spec.?fenced == oldObject.spec.?fenced
-    message: a proxy can't change its own spec.fenced, a person or the manager does
+    message: a proxy cannot change spec.fenced; only an operator or the manager can
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,5 +1,5 @@
-# What `fairlead proxy` may do in the hub: read what it serves, say how far it has come.
-# An identity is one proxy's: proxy-identity.yaml holds it to objects of that name.
+# Proxy permissions in the hub: read the configuration and report status. proxy-identity.yaml restricts
+# each proxy's writes to objects with its name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -11,7 +11,7 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [targetgroups, addresses, loadbalancerclasses, tenants]
   verbs: [get, list, watch]
-# Its own Proxy: registered once, then its status.
+# Register the Proxy and update its status.
 - apiGroups: [fairlead.dev]
   resources: [proxies]
   verbs: [get, list, watch, create, update, patch]
@@ -21,7 +21,7 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [proxyreports]
   verbs: [get, list, watch, create, update, patch, delete]
-# The hub is told by the UID of kube-system.
+# The UID of kube-system identifies the hub.
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]

@@ -1,29 +1,30 @@
-# What `fairlead agent --management` may do beside ../tenant in Cluster API's management cluster, where that isn't the hub.
+# Permissions that `fairlead agent --management` needs in addition to ../tenant, in a Cluster API
+# management cluster with a remote hub.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-management
 rules:
-# What the hub is to serve, and what it says of that.
+# Mirror LoadBalancers to the hub and copy their status back.
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [get, list, watch, patch]
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers/status]
   verbs: [patch]
-# Their hooks, their states, and the label that names the LoadBalancer of their control plane.
+# Set deletion hooks, state annotations and the control plane LoadBalancer label.
 - apiGroups: [cluster.x-k8s.io]
   resources: [machines]
   verbs: [get, list, watch, patch]
-# Where these go, before they are mirrored.
+# Manage the generated TargetGroups that are mirrored to the hub.
 - apiGroups: [fairlead.dev]
   resources: [targetgroups]
   verbs: [get, list, watch, create, patch, delete]
-# How often an event came again.
+# Update the count of repeated events.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [patch]
-# Whether all is paused or being deleted, the control plane's own object included.
+# Check whether a Cluster or its control plane is paused or being deleted.
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusters]
   verbs: [get, list, watch]
@@ -31,7 +32,7 @@ rules:
   resources: ["*"]
   verbs: [get]
 ---
-# Whether a manager leads there, which would follow the same Machines.
+# Detect a manager in this cluster, which would reconcile the same Machines.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

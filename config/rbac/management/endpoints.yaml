@@ -1,34 +1,35 @@
-# What `fairlead agent --management` may do beside agent.yaml, so that the Clusters there get their endpoints, and that control planes and
-# infrastructure may be somebody else's. It reads Secrets. Without it Machines are followed, and nobody publishes an endpoint.
+# Optional permissions for `fairlead agent --management` to publish Cluster endpoints and reconcile
+# ExternalControlPlanes and UnmanagedClusters. They include reading Secrets. Without them, the agent
+# still syncs Machine targets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-management-endpoints
 rules:
-# ClusterEndpoints that mirror a Cluster, where nobody made one.
+# Generate ClusterEndpoints for Clusters that have none.
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusterendpoints]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusterendpoints/status]
   verbs: [patch]
-# spec.controlPlaneEndpoint.
+# Set spec.controlPlaneEndpoint.
 - apiGroups: [cluster.x-k8s.io]
   resources: [clusters]
   verbs: [get, list, watch, patch]
-# The LoadBalancer of a Cluster whose annotation names a class.
+# Manage the LoadBalancer that a Cluster requests with the class annotation.
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [create]
-# What these say in spec.controlPlaneEndpoint, which owns the ClusterEndpoint that mirrors it.
+# Read spec.controlPlaneEndpoint to find the owner of a generated ClusterEndpoint.
 - apiGroups: [controlplane.cluster.x-k8s.io, infrastructure.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]
-# The InfraClusters that must be told, where somebody made a ClusterEndpoint.
+# Copy a ClusterEndpoint to the InfraClusters that require it.
 - apiGroups: [infrastructure.cluster.x-k8s.io]
   resources: [awsclusters, azureclusters, hetznerclusters, metal3clusters, openstackclusters, proxmoxclusters]
   verbs: [patch]
-# Control planes and infrastructure that somebody else runs.
+# Reconcile ExternalControlPlanes and UnmanagedClusters.
 - apiGroups: [controlplane.cluster.x-k8s.io]
   resources: [externalcontrolplanes]
   verbs: [get, list, watch]
@@ -41,13 +42,13 @@ rules:
 - apiGroups: [infrastructure.cluster.x-k8s.io]
   resources: [unmanagedclusters/status]
   verbs: [patch]
-# Those that ClusterEndpoints name in spec.serviceRef.
+# Resolve the spec.serviceRef of ClusterEndpoints.
 - apiGroups: [""]
   resources: [services]
   verbs: [get]
-# Whether a Cluster's kubeconfig exists: its metadata alone is asked for. Without this right an endpoint that a Cluster has
-# counts as in use, and another takes its place only with the annotation fairlead.dev/accept-endpoint. Of Clusters with an
-# ExternalControlPlane the kubeconfig is read and used; without this right none of these is available.
+# Check whether a Cluster's kubeconfig Secret exists. Without this permission, every existing endpoint
+# counts as in use, and replacing it requires the fairlead.dev/accept-endpoint annotation. Secret data
+# is read only for ExternalControlPlanes, which cannot become available without it.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get]

@@ -1,15 +1,15 @@
-# What `fairlead manager` may do beside ../hub to follow the hub's own Nodes behind LoadBalancers. Leave it out where no LoadBalancer has
-# Nodes as its targets: whoever may patch Nodes can have Pods go where he likes, or nowhere. Kubernetes has no narrower right for annotations.
+# Additional manager permissions for LoadBalancers that target the hub's Nodes. Apply them only if
+# needed: patching Nodes allows control over Pod scheduling, and RBAC cannot restrict it to annotations.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: fairlead-nodes
 rules:
-# What their annotation says of each LoadBalancer.
+# Annotate Nodes with their state in each LoadBalancer.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list, watch, patch]
-# Where these go.
+# Manage the generated TargetGroups.
 - apiGroups: [fairlead.dev]
   resources: [targetgroups]
   verbs: [create, patch, delete]

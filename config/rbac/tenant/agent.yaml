@@ -1,5 +1,6 @@
-# What `fairlead agent` may do in its own cluster: read Nodes and Services, publish what a Service got. The hub has a
-# ClusterRole fairlead-agent, which is another: one cluster may be hub and tenant.
+# Agent permissions in a tenant cluster: read Nodes and Services, and publish Service addresses. The
+# role is distinct from the hub's fairlead-agent ClusterRole, so that a cluster can be both hub and
+# tenant.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -33,7 +34,7 @@ rules:
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
-# The cluster is told by the UID of kube-system.
+# The UID of kube-system identifies the cluster.
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]

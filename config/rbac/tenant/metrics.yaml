@@ -1,5 +1,5 @@
-# --metrics-secure: the agent asks its cluster whose token it is that wants its metrics, and whether it may.
-# Both roles are the hub's, word for word, so that one cluster can be hub and tenant.
+# With --metrics-secure, the agent authenticates and authorizes scrapes through its cluster. Both roles
+# are identical to the hub's, so that a cluster can be both hub and tenant.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -25,7 +25,7 @@ subjects:
   name: fairlead-agent
   namespace: fairlead-system
 ---
-# Whoever reads metrics. Bind it to your Prometheus.
+# Allows reading metrics. Bind this role to the Prometheus ServiceAccount.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

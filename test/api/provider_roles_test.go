@@ -19,8 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testPeopleOfProviders: objects of providers' kinds are written by whoever has the role that gathers what providers bring, where he has it, and by
-// nobody else who has a role of ours.
+// testProviderRoles checks that only users bound to fairlead-provider-operator can manage provider
+// objects, and only within the binding's scope.
 func testPeopleOfProviders(t *testing.T, h *hub) {
 	ctx := t.Context()
 	if err := errors.Join(rbac.InstallHub(ctx, h.config), testkit.Create(ctx, h.config, fooconfig.Manifests), testkit.Create(ctx, h.config, fksconfig.Manifests)); err != nil {
@@ -36,11 +36,11 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 	const gathers = "fairlead-provider-operator"
 	people := map[string]client.Client{}
 	for name, binding := range map[string]client.Object{
-		"hub's operator":                 &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(gathers)},
-		"operator of Clusters here":      &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "operators"}, RoleRef: role(gathers)},
-		"tenant":                         &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "tenant"}, RoleRef: role("fairlead-tenant-admin")},
-		"operator of Fairlead's alone":   &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-plain-operators"}, RoleRef: role("fairlead-operator")},
-		"somebody whom nobody bound yet": nil,
+		"hub's operator":     &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(gathers)},
+		"namespace operator": &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "operators"}, RoleRef: role(gathers)},
+		"tenant":             &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "tenant"}, RoleRef: role("fairlead-tenant-admin")},
+		"Fairlead operator":  &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-plain-operators"}, RoleRef: role("fairlead-operator")},
+		"user without roles": nil,
 	} {
 		switch b := binding.(type) {
 		case *rbacv1.ClusterRoleBinding:
@@ -82,12 +82,12 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 		{infrastructure, "FKSCluster", map[string]any{}}, {infrastructure, "FKSClusterTemplate", template},
 		{controlPlane, "FKSControlPlane", versioned}, {controlPlane, "FKSControlPlaneTemplate", template},
 	} {
-		poll.Eventually(t, time.Minute, kind.name+" to be theirs", func(ctx context.Context) error { // the role is gathered by then
+		poll.Eventually(t, time.Minute, kind.name+" permissions to be aggregated", func(ctx context.Context) error {
 			return people["hub's operator"].List(ctx, listOf(in(mine, kind.version, kind.name, nil)), client.InNamespace(theirs))
 		})
 		for who, c := range people {
 			for namespace, may := range map[string]bool{
-				mine:   who == "hub's operator" || who == "operator of Clusters here",
+				mine:   who == "hub's operator" || who == "namespace operator",
 				theirs: who == "hub's operator",
 			} {
 				o := in(namespace, kind.version, kind.name, kind.spec)
@@ -96,20 +96,20 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 					may  bool
 					f    func() error
 				}{
-					{"make", may, func() error { return c.Create(ctx, o.DeepCopy()) }},
+					{"create", may, func() error { return c.Create(ctx, o.DeepCopy()) }},
 					{"change", may, func() error { return c.Patch(ctx, o.DeepCopy(), label) }},
 					{"write the status of", false, func() error { return c.Status().Patch(ctx, o.DeepCopy(), status) }},
 					{"list", may, func() error { return c.List(ctx, listOf(o), client.InNamespace(namespace)) }},
 					{"delete", may, func() error { return c.Delete(ctx, o.DeepCopy()) }},
 				} {
 					if kind.spec["template"] != nil && do.what == "write the status of" {
-						continue // it has none
+						continue // Templates have no status.
 					}
 					switch err := do.f(); {
 					case do.may && err != nil:
-						t.Errorf("the %s may not %s a %s of %s: %v", who, do.what, kind.name, namespace, err)
+						t.Errorf("%s failed to %s a %s in %s: %v", who, do.what, kind.name, namespace, err)
 					case !do.may && !apierrors.IsForbidden(err):
-						t.Errorf("the %s may %s a %s: %v", who, do.what, kind.name, err)
+						t.Errorf("%s tried to %s a %s: got %v, want Forbidden", who, do.what, kind.name, err)
 					}
 				}
 			}

@@ -18,7 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testPeople: the roles for people let them do what is theirs, and nothing else; who has none of them may do nothing.
+// testUserRoles checks the permissions of an operator, a tenant admin and a user without roles.
 func testPeople(t *testing.T, h *hub) {
 	ctx := t.Context()
 	if err := rbac.InstallHub(ctx, h.config); err != nil {
@@ -49,7 +49,7 @@ func testPeople(t *testing.T, h *hub) {
 		})
 	}
 	as := func(groups ...string) client.Client {
-		path, err := h.UserKubeconfig("somebody-of-"+fmt.Sprint(groups), groups...)
+		path, err := h.UserKubeconfig("user-"+fmt.Sprint(groups), groups...)
 		return clientOf(t, path, err)
 	}
 	operator, tenant, nobody := as("operators"), as("people"), as("others")
@@ -94,51 +94,51 @@ func testPeople(t *testing.T, h *hub) {
 	get := func(o client.Object) func(client.Client) error {
 		return func(c client.Client) error { return c.Get(ctx, client.ObjectKeyFromObject(o), copyOf(o)) }
 	}
-	// In this order: what is deleted is there.
+	// Order matters: later cases use objects that earlier ones create.
 	for _, x := range []struct {
 		what             string
 		do               func(client.Client) error
 		operator, tenant bool
 	}{
-		{"make a LoadBalancer", create(lb(mine)), false, true},
-		{"make another's LoadBalancer", create(lb(theirs)), true, false},
-		{"make a TargetGroup", create(tg(mine)), false, true},
-		{"make another's TargetGroup", create(tg(theirs)), true, false},
+		{"create a LoadBalancer", create(lb(mine)), false, true},
+		{"create another tenant's LoadBalancer", create(lb(theirs)), true, false},
+		{"create a TargetGroup", create(tg(mine)), false, true},
+		{"create another tenant's TargetGroup", create(tg(theirs)), true, false},
 		{"change a LoadBalancer", patch(lb(mine), label), true, true},
-		{"change another's LoadBalancer", patch(lb(theirs), label), true, false},
-		{"make a ClusterEndpoint", create(endpoint), true, false},
+		{"change another tenant's LoadBalancer", patch(lb(theirs), label), true, false},
+		{"create a ClusterEndpoint", create(endpoint), true, false},
 		{"change a ClusterEndpoint", patch(endpoint, label), true, false},
 		{"write a ClusterEndpoint's status", say(endpoint), false, false},
 		{"delete a ClusterEndpoint", remove(endpoint), true, false},
-		{"make an ExternalControlPlane", create(external), true, false},
+		{"create an ExternalControlPlane", create(external), true, false},
 		{"write an ExternalControlPlane's status", say(external), false, false},
-		{"make an UnmanagedCluster", create(unmanaged), true, false},
+		{"create an UnmanagedCluster", create(unmanaged), true, false},
 		{"write an UnmanagedCluster's status", say(unmanaged), false, false},
-		{"make an UnmanagedClusterTemplate", create(named(&infrav1.UnmanagedClusterTemplate{}, mine, "people")), true, false},
+		{"create an UnmanagedClusterTemplate", create(named(&infrav1.UnmanagedClusterTemplate{}, mine, "people")), true, false},
 		{"write a LoadBalancer's status", say(lb(mine)), false, false},
 		{"write a TargetGroup's status", say(tg(mine)), false, false},
 		{"read reports", list(&v1alpha1.ProxyReportList{}, client.InNamespace(mine)), true, true},
-		{"read another's reports", list(&v1alpha1.ProxyReportList{}, client.InNamespace(theirs)), true, false},
+		{"read another tenant's reports", list(&v1alpha1.ProxyReportList{}, client.InNamespace(theirs)), true, false},
 		{"write a report", patch(reportOf(mine, "px-people"), label), false, false},
 		{"read the agent's Lease", get(named(&coordinationv1.Lease{}, mine, v1alpha1.AgentLease)), true, true},
-		{"read another's agent's Lease", get(named(&coordinationv1.Lease{}, theirs, v1alpha1.AgentLease)), true, false},
+		{"read another tenant's agent Lease", get(named(&coordinationv1.Lease{}, theirs, v1alpha1.AgentLease)), true, false},
 		{"write the agent's Lease", patch(named(&coordinationv1.Lease{}, mine, v1alpha1.AgentLease), label), false, false},
 		{"read Secrets", list(&corev1.SecretList{}, client.InNamespace(mine)), false, false},
 		{"read all LoadBalancers", list(&clusterv1.LoadBalancerList{}), true, false},
-		{"read the ledger", list(&v1alpha1.AddressList{}), true, false},
+		{"read Addresses", list(&v1alpha1.AddressList{}), true, false},
 		{"read Tenants", list(&v1alpha1.TenantList{}), true, false},
 		{"read proxies", list(&v1alpha1.ProxyList{}), true, false},
-		{"make a pool", create(pool), true, false},
+		{"create a pool", create(pool), true, false},
 		{"write a pool's status", say(pool), false, false},
 		{"delete a pool", remove(pool), true, false},
-		{"make a class", create(class), true, false},
+		{"create a class", create(class), true, false},
 		{"delete a class", remove(class), true, false},
-		{"make a Tenant", create(named(&v1alpha1.Tenant{}, "", "people")), true, false},
+		{"create a Tenant", create(named(&v1alpha1.Tenant{}, "", "people")), true, false},
 		{"change a Tenant", patch(named(&v1alpha1.Tenant{}, "", "people"), label), true, false},
 		{"write a Tenant's status", say(named(&v1alpha1.Tenant{}, "", "people")), false, false},
 		{"delete a Tenant", remove(named(&v1alpha1.Tenant{}, "", "people")), true, false},
-		{"make an Address", create(&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.78"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.78", Pool: "p", Phase: v1alpha1.AddressGranted}}), false, false},
-		{"note on an Address", patch(address, label), true, false},
+		{"create an Address", create(&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.78"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.78", Pool: "p", Phase: v1alpha1.AddressGranted}}), false, false},
+		{"label an Address", patch(address, label), true, false},
 		{"delete an Address", remove(address), true, false},
 		{"fence a proxy", patch(proxy, fence), true, false},
 		{"write a proxy's status", say(proxy), false, false},
@@ -146,21 +146,21 @@ func testPeople(t *testing.T, h *hub) {
 		{"bind a role", create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "more"}, RoleRef: role("cluster-admin"), Subjects: group("people")}), false, false},
 		{"delete a namespace", remove(named(&corev1.Namespace{}, "", theirs)), false, false},
 		{"delete a LoadBalancer", remove(lb(mine)), false, true},
-		{"delete another's LoadBalancer", remove(lb(theirs)), true, false},
+		{"delete another tenant's LoadBalancer", remove(lb(theirs)), true, false},
 	} {
 		if err := x.do(nobody); !apierrors.IsForbidden(err) {
-			t.Errorf("anybody may %s: %v", x.what, err)
+			t.Errorf("user without roles tried to %s: got %v, want Forbidden", x.what, err)
 		}
 		for who, may := range map[string]bool{"operator": x.operator, "tenant": x.tenant} {
 			c := map[string]client.Client{"operator": operator, "tenant": tenant}[who]
 			if who == "operator" && !may && x.tenant {
-				continue // he may too; the tenant does
+				continue // The operator is also allowed, but the operation can succeed only once.
 			}
 			switch err := x.do(c); {
 			case may && err != nil:
-				t.Errorf("the %s may not %s: %v", who, x.what, err)
+				t.Errorf("%s failed to %s: %v", who, x.what, err)
 			case !may && !apierrors.IsForbidden(err):
-				t.Errorf("the %s may %s: %v", who, x.what, err)
+				t.Errorf("%s tried to %s: got %v, want Forbidden", who, x.what, err)
 			}
 		}
 	}
