@@ -32,6 +32,7 @@ type ClusterEndpointSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:XValidation:rule="isIP(self) || !format.dns1123Subdomain().validate(self.lowerAscii()).hasValue()",message="host must be a DNS name, such as api.example.com, or an IP address"
 	Host string `json:"host,omitempty"`
+	// port is the port of the endpoint. It must be set together with host.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
@@ -49,6 +50,7 @@ type ClusterEndpointSpec struct {
 
 // ServiceReference refers to a LoadBalancer or ClusterIP Service in the same namespace.
 type ServiceReference struct {
+	// name is the name of the Service.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Name string `json:"name"`
@@ -66,8 +68,10 @@ type ClusterEndpointStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Host string `json:"host,omitempty"`
+	// port is the current port of the Service in spec.serviceRef.
 	// +optional
 	Port int32 `json:"port,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -48,6 +48,7 @@ type Endpoint struct {
 	// +nullable
 	// +kubebuilder:validation:MaxLength=253
 	Host string `json:"host,omitempty"`
+	// port is the port of the endpoint. It must be set together with host.
 	// +optional
 	// +nullable
 	// +kubebuilder:validation:Minimum=0
@@ -58,12 +59,15 @@ type Endpoint struct {
 // ObjectReference refers to an object in the same namespace. Fairlead finds the API version through
 // discovery.
 type ObjectReference struct {
+	// apiGroup is the API group of the referenced kind.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	APIGroup string `json:"apiGroup,omitempty"`
+	// kind is the referenced kind.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Kind string `json:"kind"`
+	// name is the name of the referenced object.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
@@ -71,9 +75,11 @@ type ObjectReference struct {
 
 // KindReference names a kind without a version.
 type KindReference struct {
+	// apiGroup is the API group of the referenced kind.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	APIGroup string `json:"apiGroup,omitempty"`
+	// kind is the referenced kind.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Kind string `json:"kind"`
@@ -120,6 +126,7 @@ type PortTLS struct {
 
 // SecretReference refers to a Secret in the same namespace.
 type SecretReference struct {
+	// name is the name of the Secret.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
@@ -357,6 +364,7 @@ type LoadBalancerSpec struct {
 	// ipFamilyPolicy selects single-stack or dual-stack addresses. Defaults to SingleStack.
 	// +optional
 	IPFamilyPolicy IPFamilyPolicy `json:"ipFamilyPolicy,omitempty"`
+	// ipFamilies lists the IP families to allocate addresses for, as for a Service.
 	// +optional
 	// +kubebuilder:validation:MaxItems=2
 	// +kubebuilder:validation:XValidation:rule="self.size() < 2 || self[0] != self[1]",message="ipFamilies must not contain duplicates"
@@ -417,6 +425,7 @@ const (
 // LoadBalancerAddress is an address at which a LoadBalancer is served.
 type LoadBalancerAddress struct {
 	Type AddressType `json:"type"`
+	// value is the IP address or hostname.
 	// +kubebuilder:validation:MaxLength=253
 	Value string `json:"value"`
 	// +optional
@@ -429,6 +438,7 @@ type LoadBalancerAddress struct {
 
 // PortStatus is the observed state of a port.
 type PortStatus struct {
+	// port is the port number from spec.ports.
 	Port     int32    `json:"port"`
 	Protocol Protocol `json:"protocol"`
 	// error is the CamelCase reason why the port is not served. It is empty if the port is served or
@@ -444,30 +454,38 @@ type PortStatus struct {
 
 // TargetStatus is the state of one target, or names one selected TargetGroup.
 type TargetStatus struct {
+	// name is the name of the Machine, Node or TargetGroup.
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
+	// address is the address of the target.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Address string `json:"address,omitempty"`
+	// state is the lifecycle state of the target.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	State string `json:"state,omitempty"`
+	// reason is a CamelCase reason for the state.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Reason string `json:"reason,omitempty"`
+	// message gives details in human-readable form.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message,omitempty"`
+	// since is when the target entered its current state.
 	// +optional
 	Since *metav1.Time `json:"since,omitempty"`
 }
 
 // LoadBalancerStatus is the observed state of a LoadBalancer.
 type LoadBalancerStatus struct {
+	// addresses lists the addresses at which the LoadBalancer is served.
 	// +optional
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=atomic
 	Addresses []LoadBalancerAddress `json:"addresses,omitempty"`
+	// ports reports the state of each port.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +listType=map
@@ -499,6 +517,7 @@ type LoadBalancerStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
 	Members string `json:"members,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -26,6 +26,7 @@ type APIEndpoint struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:XValidation:rule="isIP(self) || !format.dns1123Subdomain().validate(self.lowerAscii()).hasValue()",message="host must be a DNS name, such as api.example.com, or an IP address"
 	Host string `json:"host"`
+	// port is the port of the API server.
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65535
 	Port int32 `json:"port"`
@@ -47,6 +48,7 @@ type ExternalControlPlaneStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	ClusterUID string `json:"clusterUID,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -118,16 +118,20 @@ type AddressPoolSpec struct {
 // if it is not allocated for any protocol. Ports are counted per address for ranges, and once for
 // all proxyHosts.
 type AddressPoolStatus struct {
+	// free is the number of addresses or ports that are available.
 	// +optional
 	Free int64 `json:"free"`
+	// allocated is the number of addresses or ports that are in use.
 	// +optional
 	Granted int64 `json:"granted"`
+	// releasing is the number of addresses or ports that are being released.
 	// +optional
 	Releasing int64 `json:"releasing"`
 	// orphaned is the number of allocated Addresses whose LoadBalancer is missing. Each is retained
 	// until the time in its fairlead.dev/retain-until annotation.
 	// +optional
 	Held int32 `json:"held,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map
@@ -185,9 +189,11 @@ const (
 
 // Holder is a LoadBalancer that an address is allocated to.
 type Holder struct {
+	// namespace is the namespace of the LoadBalancer.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Namespace string `json:"namespace"`
+	// name is the name of the LoadBalancer.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Name string `json:"name"`
@@ -208,12 +214,14 @@ type AddressSpec struct {
 	// +kubebuilder:validation:XValidation:rule="isIP(self)",message="address must be an IP address"
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="address is immutable"
 	Address string `json:"address"`
+	// pool is the AddressPool that the address was allocated from.
 	// +kubebuilder:validation:MaxLength=253
 	Pool string `json:"pool"`
 	// proxyPool is the pool of proxies that can serve the address.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	ProxyPool string `json:"proxyPool,omitempty"`
+	// holders lists the LoadBalancers that the address is allocated to.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=map

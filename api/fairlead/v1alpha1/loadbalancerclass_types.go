@@ -50,14 +50,18 @@ type ClassProxy struct {
 
 // ClassService implements each LoadBalancer with a Service in the hub.
 type ClassService struct {
+	// type is the type of the generated Services.
 	// +kubebuilder:validation:Enum=LoadBalancer;ClusterIP
 	Type string `json:"type"`
+	// loadBalancerClass is the spec.loadBalancerClass of the generated Services.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	LoadBalancerClass string `json:"loadBalancerClass,omitempty"`
+	// annotations are added to the generated objects.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Annotations map[string]string `json:"annotations,omitempty"`
+	// labels are added to the generated objects.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Labels map[string]string `json:"labels,omitempty"`
@@ -94,6 +98,8 @@ type LoadBalancerClassSpec struct {
 	Proxy *ClassProxy `json:"proxy,omitempty"`
 	// +optional
 	Service *ClassService `json:"service,omitempty"`
+	// infrastructureTemplate implements each LoadBalancer with a provider object created from this
+	// template in the fairlead-system namespace.
 	// +optional
 	InfrastructureTemplate *clusterv1.ObjectReference `json:"infrastructureTemplate,omitempty"`
 	// +optional
@@ -110,6 +116,7 @@ type LoadBalancerClassSpec struct {
 
 // LoadBalancerClassStatus reports whether the class is usable.
 type LoadBalancerClassStatus struct {
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

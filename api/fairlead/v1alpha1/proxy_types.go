@@ -7,8 +7,10 @@ import (
 
 // Fence declares that a proxy is down or must stop serving.
 type Fence struct {
+	// by identifies the user or component that fenced the proxy.
 	// +kubebuilder:validation:MaxLength=253
 	By string `json:"by"`
+	// reason explains why the proxy was fenced.
 	// +kubebuilder:validation:MaxLength=1024
 	Reason string `json:"reason"`
 }
@@ -21,6 +23,7 @@ type ProxySpec struct {
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="pool is immutable: delete the Proxy, then start it with the other pool"
 	Pool string `json:"pool"`
+	// zone is the topology zone, used for PreferSameZone traffic distribution.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Zone string `json:"zone,omitempty"`
@@ -42,8 +45,10 @@ type ProxySpec struct {
 
 // MachineReference names a Cluster API Machine.
 type MachineReference struct {
+	// namespace is the namespace of the Machine.
 	// +kubebuilder:validation:MaxLength=63
 	Namespace string `json:"namespace"`
+	// name is the name of the Machine.
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
 }
@@ -89,9 +94,11 @@ type ProxyStatus struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	ThawedEpoch int64 `json:"thawedEpoch,omitempty"`
+	// version is the Fairlead version of the proxy.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Version string `json:"version,omitempty"`
+	// dataplane is the proxy's data plane, such as builtin or nftables.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Dataplane string `json:"dataplane,omitempty"`
@@ -117,6 +124,7 @@ type ProxyStatus struct {
 	// frontends is the number of frontends (address, protocol and port) that the proxy serves.
 	// +optional
 	Frontends int32 `json:"frontends"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map
@@ -160,11 +168,14 @@ type ProxyList struct {
 
 // Problem describes why a configuration is not served and how to fix it.
 type Problem struct {
+	// field is the field that causes the problem.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Field string `json:"field,omitempty"`
+	// reason is a CamelCase reason, as in the LoadBalancer's conditions.
 	// +kubebuilder:validation:MaxLength=63
 	Reason string `json:"reason"`
+	// message gives details in human-readable form.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message,omitempty"`
@@ -173,6 +184,7 @@ type Problem struct {
 // FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
 // specified.
 type RefusedFrontend struct {
+	// loadBalancer is the name of the LoadBalancer.
 	// +kubebuilder:validation:MaxLength=63
 	LoadBalancer string `json:"loadBalancer"`
 	// port is the affected port, or 0 for the whole LoadBalancer.
@@ -202,14 +214,19 @@ const (
 
 // ReportedTarget is a target that is unchecked, unhealthy, draining or drained.
 type ReportedMember struct {
+	// targetGroup is the name of the TargetGroup.
 	// +kubebuilder:validation:MaxLength=253
 	TargetGroup string `json:"targetGroup"`
+	// groupUID is the UID of the TargetGroup.
 	// +kubebuilder:validation:MaxLength=64
 	GroupUID string `json:"groupUID"`
+	// target is the name of the target.
 	// +kubebuilder:validation:MaxLength=253
 	Target string `json:"target"`
+	// targetUID is the UID of the target.
 	// +kubebuilder:validation:MaxLength=64
 	TargetUID string `json:"targetUID"`
+	// address is the address of the target.
 	// +kubebuilder:validation:MaxLength=253
 	Address string `json:"address"`
 	// check identifies the health check that produced the state, such as HTTP:10256/healthz.
@@ -217,9 +234,11 @@ type ReportedMember struct {
 	// +kubebuilder:validation:MaxLength=1100
 	Check string        `json:"check,omitempty"`
 	State ReportedState `json:"state"`
+	// message gives details in human-readable form.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message,omitempty"`
+	// openConnections is the number of connections that are still open on this proxy.
 	// +optional
 	OpenConnections int64 `json:"openConnections,omitempty"`
 }
@@ -235,6 +254,7 @@ type ReportedAddress struct {
 	UID string `json:"uid"`
 	// state is Draining or Gone.
 	State ReportedState `json:"state"`
+	// openConnections is the number of connections that are still open on this proxy.
 	// +optional
 	OpenConnections int64 `json:"openConnections,omitempty"`
 }
@@ -245,6 +265,7 @@ type ServedAddress struct {
 	// address is the name of the Address object, which may not exist.
 	// +kubebuilder:validation:MaxLength=253
 	Address string `json:"address"`
+	// loadBalancer is the name of the LoadBalancer.
 	// +kubebuilder:validation:MaxLength=63
 	LoadBalancer string `json:"loadBalancer"`
 	// ports lists the served ports, such as TCP/80.
@@ -258,6 +279,7 @@ type ServedAddress struct {
 
 // OrphanedAddressClaim is an AddressClaim for a namespace that is missing from the hub.
 type MissingServedAddress struct {
+	// namespace is the missing namespace.
 	// +kubebuilder:validation:MaxLength=63
 	Namespace     string `json:"namespace"`
 	ServedAddress `json:",inline"`
@@ -280,6 +302,7 @@ type ProxyReport struct {
 	// are ignored.
 	// +kubebuilder:validation:MaxLength=64
 	Boot string `json:"boot"`
+	// rejected lists the LoadBalancers and ports that the proxy does not serve.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
@@ -290,10 +313,12 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	ServedWithout []RefusedFrontend `json:"servedWithout,omitempty"`
+	// targets lists the targets that are unchecked, unhealthy, draining or drained.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	Members []ReportedMember `json:"members,omitempty"`
+	// addresses lists the addresses that are being released.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic

@@ -23,6 +23,7 @@ const (
 
 // Target is a host that can receive traffic. Each LoadBalancer specifies the ports.
 type Target struct {
+	// name identifies the target within the TargetGroup.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
@@ -38,6 +39,7 @@ type Target struct {
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
+	// zone is the topology zone, used for PreferSameZone traffic distribution.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Zone string `json:"zone,omitempty"`
@@ -67,6 +69,7 @@ type TargetGroupSpec struct {
 	// healthCheck is the default for LoadBalancers that do not define a health check.
 	// +optional
 	HealthCheck *clusterv1.HealthCheck `json:"healthCheck,omitempty"`
+	// targets lists the hosts in the group.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +listType=map
@@ -76,19 +79,23 @@ type TargetGroupSpec struct {
 
 // TargetStatus is the state of a target that is not fully active.
 type MemberStatus struct {
+	// name is the name of the target.
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
+	// uid is the UID of the target.
 	// +kubebuilder:validation:MaxLength=64
 	UID string `json:"uid"`
 	// state is one of waiting, adding, unhealthy, draining or drained.
 	// +kubebuilder:validation:MaxLength=63
 	State string `json:"state"`
+	// message gives details in human-readable form.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1024
 	Message string `json:"message,omitempty"`
 	// openConnections is the number of connections to a draining target across all proxies.
 	// +optional
 	OpenConnections int64 `json:"openConnections,omitempty"`
+	// since is when the target entered its current state.
 	// +optional
 	Since *metav1.Time `json:"since,omitempty"`
 }
@@ -119,6 +126,7 @@ type TargetGroupStatus struct {
 	// overQuota is the number of targets excluded because they exceed the Tenant's quota.
 	// +optional
 	BeyondQuota int32 `json:"beyondQuota,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -6,9 +6,11 @@ import (
 
 // Exposure maps the values of the kubelb.expose annotation to LoadBalancerClass names.
 type Exposure struct {
+	// extern is the class for Services that request external exposure.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Extern string `json:"extern,omitempty"`
+	// intern is the class for Services that request internal exposure.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	Intern string `json:"intern,omitempty"`
@@ -16,15 +18,19 @@ type Exposure struct {
 
 // TenantQuota limits a Tenant's resources. An unset field means no limit.
 type TenantQuota struct {
+	// loadBalancers is the maximum number of LoadBalancers.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	LoadBalancers *int32 `json:"loadBalancers,omitempty"`
+	// addresses is the maximum number of addresses.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Addresses *int32 `json:"addresses,omitempty"`
+	// ports is the maximum number of ports.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Ports *int32 `json:"ports,omitempty"`
+	// targets is the maximum number of targets.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Targets *int32 `json:"targets,omitempty"`
@@ -94,12 +100,16 @@ type TenantSpec struct {
 
 // TenantUsage counts the resources that a Tenant uses.
 type TenantUsage struct {
+	// loadBalancers is the number of LoadBalancers in use.
 	// +optional
 	LoadBalancers int32 `json:"loadBalancers"`
+	// addresses is the number of addresses in use.
 	// +optional
 	Addresses int32 `json:"addresses"`
+	// ports is the number of ports in use.
 	// +optional
 	Ports int32 `json:"ports"`
+	// targets is the number of targets in use.
 	// +optional
 	Targets int32 `json:"targets"`
 }
@@ -111,6 +121,7 @@ type TenantStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	ClusterUID string `json:"clusterUID,omitempty"`
+	// agentVersion is the Fairlead version of the agent.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	AgentVersion string `json:"agentVersion,omitempty"`
@@ -124,6 +135,7 @@ type TenantStatus struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	AgentEpoch int64 `json:"agentEpoch,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -12,6 +12,7 @@ type UnmanagedClusterSpec struct{}
 type UnmanagedClusterStatus struct {
 	// +optional
 	Initialization *Initialization `json:"initialization,omitempty"`
+	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +listType=map

@@ -20,9 +20,11 @@ type UnmanagedClusterTemplateResource struct {
 
 // ObjectMeta is the metadata of objects created from a template.
 type ObjectMeta struct {
+	// labels are added to the generated objects.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Labels map[string]string `json:"labels,omitempty"`
+	// annotations are added to the generated objects.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Annotations map[string]string `json:"annotations,omitempty"`
