@@ -70,7 +70,7 @@ func testCLI(t *testing.T, h *hub) {
 		t.Errorf("%+v", e)
 	}
 
-	kubeconfig, err := h.UserKubeconfig("nobody")
+	kubeconfig, err := h.UserKubeconfig("unprivileged")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,7 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch]
-# Access tenant namespaces and the ServiceAccounts of agents and proxies.
+# Read tenant namespaces, their quotas and events.
 - apiGroups: [""]
   resources: [namespaces, resourcequotas, events]
   verbs: [get, list, watch]

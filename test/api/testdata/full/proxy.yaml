@@ -6,7 +6,7 @@ spec:
   zone: eu-1a
   addresses: [192.0.2.20]
   machineRef: {namespace: default, name: m}
-  fenced: {by: somebody, reason: burnt}
+  fenced: {by: admin, reason: host failure}
 status:
   boot: b
   seq: 812
