@@ -53,7 +53,7 @@ type Part struct {
 
 // OpenConnections counts open TCP connections and UDP flows.
 type Open struct {
-	Members   []OpenMember   `json:"members,omitempty"`
+	Members   []OpenMember   `json:"targets,omitempty"`
 	Frontends []OpenFrontend `json:"frontends,omitempty"`
 }
 

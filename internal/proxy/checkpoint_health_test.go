@@ -19,13 +19,13 @@ func node1() v1alpha1.Target {
 	return v1alpha1.Target{Name: "node-1", UID: "u-1", Addresses: []string{"10.0.0.1"}}
 }
 
-// anew starts the next process, which knows of no check's result by itself.
+// restartWithNewChecker starts a new process whose checker has no results.
 func (w *world) anew(dir string) {
 	w.checker = &fakeChecker{changed: make(chan struct{}, 1)}
 	w.restart(dir)
 }
 
-// found is what the Program that runs has of a member's health.
+// expectHealth checks a target's status in the applied Config.
 func (w *world) found(address string, want lb.Verdict) {
 	w.t.Helper()
 	w.dp.mu.Lock()
@@ -39,7 +39,7 @@ func (w *world) found(address string, want lb.Verdict) {
 		}
 	}
 	if want != 0 {
-		w.t.Errorf("nothing is known of %s, want %v", address, want)
+		w.t.Errorf("%s has no health status, want %v", address, want)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestANodeThatIsDownStaysSoOverARestart(t *testing.T) {
 		w.anew(dir)
 		defer func() { w.stop() }()
 		settle(time.Second)
-		w.found("10.0.0.1", 0) // What was found well says nothing of today.
+		w.found("10.0.0.1", 0) // Healthy results are not saved.
 	})
 }
 
@@ -87,7 +87,7 @@ func TestWhatWasFoundLongAgoIsBelievedForAWhile(t *testing.T) {
 		w.anew(dir)
 		defer func() { w.stop() }()
 		settle(beliefFor + time.Second)
-		w.checker.changed <- struct{}{} // Something was found of others.
+		w.checker.changed <- struct{}{} // Trigger a reconcile.
 		settle(time.Second)
 		w.found("10.0.0.1", 0)
 	})
@@ -122,7 +122,7 @@ func TestFindingsGoWithTheFileAndAreNoCondition(t *testing.T) {
 		w.hub.mu.Unlock()
 		settle(5 * time.Second)
 		if _, err := checkpoint.ReadHealth(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("findings of a fenced proxy: %v", err)
+			t.Errorf("ReadHealth after fencing: got %v, want ErrNotExist", err)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func TestServedFromTheFileWhileTheHubIsAway(t *testing.T) {
 		w.set(l2)
 		w.set(a2)
 		settle(100 * time.Millisecond)
-		w.stop() // a plain addition is not lost by it
+		w.stop() // Stopping flushes the pending addition.
 		if !w.dp.closed {
 			t.Error("data plane was not closed")
 		}
@@ -39,13 +39,13 @@ func TestServedFromTheFileWhileTheHubIsAway(t *testing.T) {
 		settle(200 * time.Millisecond)
 		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
 
-		// The hub's view replaces it when it is complete, and is not mixed with it.
+		// The hub's objects replace the checkpoint only after every kind is listed.
 		w.hub.comeBack()
 		w.proxy.inbox.Replace(watch.LoadBalancers, []watch.Object{l2.DeepCopy()}, w.next())
 		settle(5 * time.Second)
 		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
 		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Phase != v1alpha1.ProxyStarting {
-			t.Errorf("said %+v of what the file holds", st)
+			t.Errorf("status = %+v, want Starting with no applied versions", st)
 		}
 		w.list(l2.DeepCopy(), a2.DeepCopy(), proxytest.Class())
 		settle(time.Second)
@@ -72,7 +72,7 @@ func TestAFenceRemovesTheFile(t *testing.T) {
 		w.hub.mu.Unlock()
 		settle(time.Second)
 		if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("file of a fenced proxy: %v", err)
+			t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
 		}
 	})
 }
@@ -90,19 +90,20 @@ func TestAnUnwritableFileHoldsUpWhatWouldBeReported(t *testing.T) {
 		settle(10 * time.Second)
 		w.serves("192.0.2.1:80/TCP")
 		if st := w.status(); len(st.AppliedResourceVersions) != 0 {
-			t.Errorf("said %+v without a file", st.AppliedResourceVersions)
+			t.Errorf("applied versions = %+v without a checkpoint, want none", st.AppliedResourceVersions)
 		}
 		if err := os.Remove(dir); err != nil {
 			t.Fatal(err)
 		}
 		settle(5 * time.Second)
 		if st := w.status(); st.Frontends != 1 {
-			t.Errorf("status %+v once the file could be written", st)
+			t.Errorf("status = %+v, want 1 frontend once the checkpoint is writable", st)
 		}
 	})
 }
 
-// A proxy that was down when somebody fenced it must not serve its file, however long its first view takes.
+// A proxy that was fenced while stopped must not serve its checkpoint, however long the initial
+// sync takes.
 func TestAFenceIsHeededBeforeTheFirstView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -114,7 +115,7 @@ func TestAFenceIsHeededBeforeTheFirstView(t *testing.T) {
 
 		w.hub.mu.Lock()
 		px := w.hub.proxies["edge-1"].DeepCopy()
-		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "its address is another's by now"}
+		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "address was reallocated"}
 		w.hub.put(px)
 		w.hub.mu.Unlock()
 		w.dp.program = nil
@@ -123,12 +124,12 @@ func TestAFenceIsHeededBeforeTheFirstView(t *testing.T) {
 		settle(5 * time.Second)
 		w.serves()
 		if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("last-good file of a fenced proxy: %v", err)
+			t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
 		}
 		w.list(l, a, proxytest.Class())
 		settle(20 * time.Millisecond)
 		if st := w.status(); len(st.Conditions) != 1 || st.Conditions[0].Reason != report.ReasonFenced {
-			t.Errorf("status at the first view: %+v", st)
+			t.Errorf("status = %+v after the initial sync, want Fenced", st)
 		}
 	})
 }

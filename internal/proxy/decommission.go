@@ -16,41 +16,42 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
-// A goodbye, which a restart is not. Whoever asks for it connects to the socket of the hand-over; decommission_client.go is that side.
+// Decommissioning removes a proxy from service permanently. The client (decommission_client.go)
+// requests it over the hot restart socket:
 //
-//	asks                               running process
-//	leave, timeout, force ───────────▶ asks the hub, and says no if that is away
-//	                                   serves nothing new, removes its file, tells the hub that it leaves
-//	   ◀──── open, again and again     until its last connection has ended, or they are cut
-//	                                   empties the data plane
-//	left ◀──────────────────────────── phase Left; its process ends
+//	client              running process
+//	decommission ─────▶ rejects the request if the hub is unreachable, unless forced
+//	                    stops accepting, deletes its checkpoint, updates its status
+//	◀──── connections   repeated until all connections close or the timeout expires
+//	◀─ decommissioned   after clearing the data plane and setting the final phase
 //
-// Once it has begun, nobody can undo it, and who asked need not wait. If it dies in between it has not left: the manager waits for
-// it, and its next process serves what the hub says.
+// An accepted request cannot be canceled, and the client does not have to wait. If the process
+// crashes midway, the manager still waits for the proxy, and a restart serves normally.
 
 const (
-	// elderWithin is how long an older process of this proxy may take to cut what it has open.
+	// oldProcessTimeout is how long the process that this one replaced may take to close its
+	// connections.
 	elderWithin = 10 * time.Second
-	// drainLeast is the shortest drain: 0 means that nothing is ever cut.
+	// minDrainTimeout is used instead of a drain timeout of 0, which would mean no timeout.
 	drainLeast = time.Millisecond
 )
 
-// purger is a data plane of which something outlives its process.
+// purger is implemented by data planes that leave state on the host after the process exits.
 type purger interface{ Purge() error }
 
-// goodbye is one in progress.
+// decommissionRequest is an accepted request to decommission the proxy.
 type goodbye struct {
 	conn   *wire.Conn
 	asked  hotrestart.Message
 	unlock func()
-	// open is why it can't be said that nothing is open any more.
+	// drainErr is set if an older process may still have open connections.
 	open error
 }
 
-// refusesLeave says why this process doesn't leave; empty: it does.
+// validateDecommission returns the reason to reject the request, or "" to accept it.
 func (p *Proxy) refusesLeave(ctx context.Context, m hotrestart.Message) string {
 	if m.Proxy != p.o.Name {
-		return fmt.Sprintf("it is proxy %s, not %s", p.o.Name, m.Proxy)
+		return fmt.Sprintf("the running process is proxy %s, not %s", p.o.Name, m.Proxy)
 	}
 	if m.Force {
 		return ""
@@ -61,10 +62,11 @@ func (p *Proxy) refusesLeave(ctx context.Context, m hotrestart.Message) string {
 	return ""
 }
 
-// leaves serves nothing any more, and returns when nothing is open, or all that is left is to be cut. ctx ends early what it waits for.
+// decommission stops accepting connections. It returns when all connections have closed, the
+// request's timeout expires or ctx is done.
 func (p *Proxy) leaves(ctx context.Context, g *goodbye, l *loop, w *writers, next *hotrestart.Listener) {
 	log := p.o.Logger
-	log.Info("proxy leaves", "proxy", p.o.Name, "timeout", g.asked.Timeout)
+	log.Info("decommissioning proxy", "proxy", p.o.Name, "timeout", g.asked.Timeout)
 	if release, ok := l.hold(ctx); ok {
 		l.boundDrains(ctx, g.asked.Timeout)
 		release()
@@ -96,13 +98,14 @@ func (p *Proxy) leaves(ctx context.Context, g *goodbye, l *loop, w *writers, nex
 	w.stop()
 }
 
-// progress tells who asked what is open; whether that hears it matters to nobody.
+// sendProgress sends the number of open connections to the client. It ignores errors because the
+// client may have disconnected.
 func (g *goodbye) progress(open int64) {
 	g.conn.SetDeadline(time.Now().Add(hotrestart.StepTimeout))
 	g.conn.Send(hotrestart.Message{Step: hotrestart.StepOpen, Count: open})
 }
 
-// cutElder has the process before this one cut what it has open still.
+// stopOldProcess makes the process that this one replaced close its remaining connections.
 func (p *Proxy) cutElder(ctx context.Context, g *goodbye) {
 	if p.before == nil {
 		return
@@ -113,18 +116,19 @@ func (p *Proxy) cutElder(ctx context.Context, g *goodbye) {
 	default:
 	}
 	if err := p.before.Conn.Send(hotrestart.Message{Step: hotrestart.StepLeave}); err != nil {
-		p.o.Logger.Warn("the process before this one can't be told that the proxy leaves", "err", err)
+		p.o.Logger.Warn("failed to send the decommission request to the old proxy process", "err", err)
 	}
 	select {
 	case <-p.before.Done:
 	case <-time.After(elderWithin):
-		g.open = errors.New("an older process of this proxy still has open connections: end it, and run this again")
+		g.open = errors.New("an older process of this proxy still has open connections; stop it and rerun this command")
 	case <-ctx.Done():
-		g.open = errors.New("the process was told to end while an older one of this proxy still had open connections: end that, and run this again")
+		g.open = errors.New("the proxy was stopped while an older process still had open connections; stop that process and rerun this command")
 	}
 }
 
-// hearLeave is cutElder's other end.
+// waitForDecommission runs in a replaced process. It calls abort if the new process forwards a
+// decommission request.
 func (p *Proxy) hearLeave(ctx context.Context, c *wire.Conn, cut func()) {
 	for ctx.Err() == nil {
 		m, files, err := hotrestart.Receive(c)
@@ -137,14 +141,15 @@ func (p *Proxy) hearLeave(ctx context.Context, c *wire.Conn, cut func()) {
 		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
 			return
 		}
-		select { // A deadline of what was sent passed.
+		select { // Sends share this connection's deadline, so a read timeout is harmless.
 		case <-ctx.Done():
 		case <-time.After(hotrestart.PollInterval):
 		}
 	}
 }
 
-// finish empties the data plane, says that the proxy has left, and tells who asked. The loop and the writers have ended.
+// finishDecommission clears the data plane, updates the Proxy status and replies to the client. The
+// loop and the writers must have stopped.
 func (p *Proxy) finish(ctx context.Context, g *goodbye) error {
 	defer g.conn.Close()
 	defer g.unlock()
@@ -164,12 +169,13 @@ func (p *Proxy) finish(ctx context.Context, g *goodbye) error {
 	}
 	g.conn.SetDeadline(time.Now().Add(hotrestart.StepTimeout))
 	if failed := g.conn.Send(last); failed != nil {
-		p.o.Logger.Debug("who asked this proxy to leave did not wait", "err", failed)
+		p.o.Logger.Debug("client disconnected before decommissioning finished", "err", failed)
 	}
 	return err
 }
 
-// purge takes away what outlives the process of a data plane. One that lives in its process has let go of its own.
+// purge removes the state that a data plane leaves on the host. In-process data planes are skipped
+// because they clean up after themselves.
 func purge(dp dataplane.Dataplane) error {
 	_, inside := dp.(dataplane.Heritable)
 	if d, ok := dp.(purger); ok && !inside {
@@ -182,7 +188,7 @@ func (p *Proxy) last() report.Departure {
 	return report.Departure{Hub: p.o.Hub, Name: p.o.Name, HubUID: p.inbox.HubUID(), Logger: p.o.Logger}
 }
 
-// closing counts what is open of what is no longer served.
+// countClosing returns the number of connections that are still open on removed frontends.
 func closing(o dataplane.Observation) (n int64) {
 	for _, open := range o.Closing {
 		n += open
@@ -190,20 +196,21 @@ func closing(o dataplane.Observation) (n int64) {
 	return n
 }
 
-// boundDrains lets nothing that is removed from now on run longer than timeout. The loop is held.
+// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout. The loop
+// must be paused.
 func (l *loop) boundDrains(ctx context.Context, timeout time.Duration) {
 	if l.applied == nil {
 		return
 	}
 	next := boundDrains(l.applied, timeout)
 	if _, err := l.o.Dataplane.Apply(ctx, next, lb.Diff(l.applied, next)); err != nil {
-		l.log.Warn("what is open is cut at the very end", "err", err)
+		l.log.Warn("failed to shorten drain timeouts; remaining connections will be closed when decommissioning ends", "err", err)
 		return
 	}
 	l.applied = next
 }
 
-// boundDrains is p with no drain longer than timeout.
+// capDrainTimeouts returns a copy of p in which no drain timeout exceeds timeout.
 func boundDrains(p *lb.Program, timeout time.Duration) *lb.Program {
 	timeout = max(timeout, drainLeast)
 	out := *p

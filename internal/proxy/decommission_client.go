@@ -22,40 +22,41 @@ import (
 )
 
 const (
-	// answersWithin bounds the silence of a process that leaves.
+	// responseTimeout is how long the client waits for each message from the running process.
 	answersWithin = 2 * time.Minute
-	// lookEvery is how often a Lease is looked at that nobody should renew.
+	// leasePollInterval is how often the Lease is read to detect a proxy that runs on another host.
 	lookEvery = time.Second
 )
 
-// LeaveOptions say who leaves. All but StateDir, Force and Dataplane are needed.
+// DecommissionOptions configures Decommission. StateDir, Force and Dataplane are optional.
 type LeaveOptions struct {
 	Name string
-	// StateDir is that of the proxy's process; empty: it has none, and must not run.
+	// StateDir is the proxy's state directory. If it is empty, the proxy must not be running.
 	StateDir string
-	// Timeout is how long connections may run on; then they are cut.
+	// Timeout is how long open connections may drain before they are closed.
 	Timeout time.Duration
-	// Force leaves although the hub can't be told.
+	// Force decommissions the proxy even if the hub is unreachable.
 	Force bool
 	Hub   watch.Hub
-	// Dataplane that the proxy had; empty: as its Proxy says. It counts where no process runs.
+	// Dataplane names the data plane to clear if the proxy is not running. It defaults to the one in
+	// the Proxy status.
 	Dataplane string
-	// NewDataplane makes one.
+	// NewDataplane creates the data plane with the given name.
 	NewDataplane func(name string) (dataplane.Dataplane, error)
-	// NewBuilder makes an empty Builder for a pool and a data plane.
+	// NewBuilder returns an empty Builder for a proxy pool and a data plane.
 	NewBuilder func(pool string, dp dataplane.Dataplane) Builder
 	Logger     *slog.Logger
 }
 
-// Leave has a proxy say goodbye: it asks the process that runs under that name and state directory, or does itself what that
-// would, if none runs. It returns once the proxy's phase is Left; after an error it may serve nothing any more, and can be
-// called again.
+// Decommission removes a proxy from service and waits until its phase is Decommissioned. It sends a
+// request to the running process, or cleans up directly if there is none. After an error the proxy
+// may already have stopped serving; it is safe to retry.
 func Leave(ctx context.Context, o LeaveOptions) error {
 	if o.StateDir == "" {
 		return o.alone(ctx)
 	}
 	if _, err := os.Stat(hotrestart.LockFile(o.StateDir, o.Name)); err != nil {
-		return fmt.Errorf("no proxy %s has run with state directory %s: give the --name and --state-dir that it has, or no --state-dir if it is lost (%w)", o.Name, o.StateDir, err)
+		return fmt.Errorf("proxy %s has never run with state directory %s; check --name and --state-dir, or omit --state-dir if the directory is lost (%w)", o.Name, o.StateDir, err)
 	}
 	dialling, cancel := context.WithTimeout(ctx, hotrestart.StepTimeout)
 	defer cancel()
@@ -64,7 +65,7 @@ func Leave(ctx context.Context, o LeaveOptions) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		held, err := hotrestart.Lock(ctx, o.StateDir, o.Name, hotrestart.LockTimeout)
 		if errors.Is(err, hotrestart.ErrLocked) {
-			return fmt.Errorf("%w, and can't be asked to leave: stop it, and run this again", err)
+			return fmt.Errorf("%w, but it does not accept decommission requests; stop it and rerun this command", err)
 		}
 		if err != nil {
 			return err
@@ -78,7 +79,7 @@ func Leave(ctx context.Context, o LeaveOptions) error {
 	return o.ask(ctx, c)
 }
 
-// ask has the running process leave.
+// request sends the decommission request to the running process and waits for the result.
 func (o *LeaveOptions) ask(ctx context.Context, c *wire.Conn) error {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
@@ -93,19 +94,19 @@ func (o *LeaveOptions) ask(ctx context.Context, c *wire.Conn) error {
 		hotrestart.CloseFiles(files)
 		switch {
 		case ctx.Err() != nil && began:
-			return fmt.Errorf("%w: the proxy goes on to leave; run this again to see it through", context.Cause(ctx))
+			return fmt.Errorf("%w; decommissioning continues in the background, rerun this command to check the result", context.Cause(ctx))
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil && !began:
-			return fmt.Errorf("the running process did not answer: if it is older than this program, start this version beside it, or stop it, and run this again (%w)", err)
+			return fmt.Errorf("the running proxy did not respond; upgrade it to this version or stop it, then rerun this command (%w)", err)
 		case err != nil:
-			return fmt.Errorf("the process has ended before it had left: run this again (%w)", err)
+			return fmt.Errorf("the proxy exited before decommissioning finished; rerun this command (%w)", err)
 		}
 		switch m.Step {
 		case hotrestart.StepOpen:
 			if began = true; m.Count != told {
 				told = m.Count
-				o.Logger.Info("proxy serves nothing new, and waits for what is open", "proxy", o.Name, "open", m.Count)
+				o.Logger.Info("waiting for open connections to close", "proxy", o.Name, "open", m.Count)
 			}
 		case hotrestart.StepRefused:
 			return errors.New(m.Reason)
@@ -113,19 +114,19 @@ func (o *LeaveOptions) ask(ctx context.Context, c *wire.Conn) error {
 			if m.Reason != "" {
 				return errors.New(m.Reason)
 			}
-			o.Logger.Info("proxy has left", "proxy", o.Name)
+			o.Logger.Info("proxy decommissioned", "proxy", o.Name)
 			return nil
 		default:
-			return fmt.Errorf("the running process says %q, which this program doesn't know", m.Step)
+			return fmt.Errorf("unexpected message %q from the running proxy", m.Step)
 		}
 	}
 }
 
-// alone does what the running process would.
+// decommissionStopped decommissions a proxy that is not running.
 func (o *LeaveOptions) alone(ctx context.Context) error {
 	g := o.lastGood()
 	w := report.Departure{Hub: o.Hub, Name: o.Name, HubUID: "", Logger: o.Logger}
-	if g != nil && g.Hub.Frozen == "" { // Else another hub waits than the one that is served.
+	if g != nil && g.Hub.Frozen == "" { // After a hub restore or replacement, the saved UID may be outdated.
 		w.HubUID = g.Identity().HubUID
 	}
 	if err := w.Check(ctx); err != nil && !o.Force {
@@ -137,7 +138,7 @@ func (o *LeaveOptions) alone(ctx context.Context) error {
 	if err := o.nobodyElse(ctx, g); err != nil {
 		return err
 	}
-	o.Logger.Info("no process of this proxy runs here; what it left is taken away", "proxy", o.Name)
+	o.Logger.Info("proxy is not running on this host; removing its leftover state", "proxy", o.Name)
 	if err := o.empty(ctx, g); err != nil {
 		return err
 	}
@@ -149,7 +150,7 @@ func (o *LeaveOptions) alone(ctx context.Context) error {
 	return w.Publish(context.WithoutCancel(ctx), o.Force)
 }
 
-// chooseDataplane has the one emptied that the proxy had, and no other.
+// chooseDataplane defaults o.Dataplane from the Proxy status, and fails if the two disagree.
 func (o *LeaveOptions) chooseDataplane(ctx context.Context) error {
 	px, err := o.Hub.GetProxy(ctx, o.Name)
 	had := ""
@@ -158,38 +159,39 @@ func (o *LeaveOptions) chooseDataplane(ctx context.Context) error {
 	}
 	switch {
 	case o.Dataplane == "" && had == "":
-		return errors.New("the hub doesn't say which data plane this proxy had: give it with --dataplane")
+		return errors.New("cannot determine the data plane from the Proxy status; set --dataplane")
 	case o.Dataplane == "":
 		o.Dataplane = had
 	case had != "" && had != o.Dataplane:
-		return fmt.Errorf("this proxy's data plane was %s, not %s: leave --dataplane out", had, o.Dataplane)
+		return fmt.Errorf("this proxy used data plane %s, not %s; omit --dataplane", had, o.Dataplane)
 	}
 	return nil
 }
 
-// lastGood is nil where nothing is known of what the proxy served.
+// readCheckpoint returns nil if the checkpoint is missing or unreadable.
 func (o *LeaveOptions) lastGood() *checkpoint.Checkpoint {
 	if o.StateDir == "" {
 		return nil
 	}
 	g, err := checkpoint.Read(checkpoint.OS{}, o.StateDir, o.Name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		o.Logger.Warn("last-good file can't be used", "err", err)
+		o.Logger.Warn("ignoring unreadable checkpoint", "err", err)
 	}
 	return g
 }
 
-// nobodyElse returns an error if a process of this name seems to run elsewhere: what it serves must not be given to others. The
-// process that reported last is known to be gone if it is the one that wrote the file.
+// checkNotRunning fails if another process renews the proxy's Lease, because its addresses must not
+// be reused then. The check is skipped if the last process to update the status also wrote the
+// local checkpoint, since that process is known to have exited.
 func (o *LeaveOptions) nobodyElse(ctx context.Context, g *checkpoint.Checkpoint) error {
 	px, err := o.Hub.GetProxy(ctx, o.Name)
 	if err != nil && !watch.IsProxyNotFound(err, o.Name) && !o.Force {
 		return fmt.Errorf("reading Proxy %s: %w", o.Name, err)
 	}
 	if err != nil || px.Status.Phase == v1alpha1.ProxyLeft || g != nil && g.Boot == px.Status.Boot {
-		return nil // It was never there, or is away, which may was asked about.
+		return nil // The Proxy is missing or known to be stopped, or Force overrides a read error.
 	}
-	o.Logger.Info("seeing for a moment that no process of this proxy runs elsewhere", "proxy", o.Name)
+	o.Logger.Info("watching the Lease to verify that the proxy is not running on another host", "proxy", o.Name)
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	first := ""
@@ -203,7 +205,7 @@ func (o *LeaveOptions) nobodyElse(ctx context.Context, g *checkpoint.Checkpoint)
 		case first == "":
 			first = l.ResourceVersion
 		case l.ResourceVersion != first:
-			return fmt.Errorf("another process renews the Lease of proxy %s, so it runs elsewhere, or with another --state-dir: run this there", o.Name)
+			return fmt.Errorf("the Lease of proxy %s is still being renewed; run this command on the proxy's host, with its --state-dir", o.Name)
 		}
 		select {
 		case <-tick.C:
@@ -214,14 +216,14 @@ func (o *LeaveOptions) nobodyElse(ctx context.Context, g *checkpoint.Checkpoint)
 	return nil
 }
 
-// empty takes away what a data plane runs without a process, and waits for what is open.
+// clearDataplane drains and removes the configuration that a stopped proxy left in the data plane.
 func (o *LeaveOptions) empty(ctx context.Context, g *checkpoint.Checkpoint) (err error) {
 	dp, err := o.NewDataplane(o.Dataplane)
 	if err != nil {
 		return err
 	}
 	closed, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	cancel() // Nothing that is open lives in this process.
+	cancel() // This process has no connections for Close to wait for.
 	defer dp.Close(closed)
 	var runs *lb.Program
 	if g != nil {
@@ -234,18 +236,18 @@ func (o *LeaveOptions) empty(ctx context.Context, g *checkpoint.Checkpoint) (err
 		runs = b.Program()
 	}
 	if _, err := dp.Recover(ctx, runs); err != nil {
-		return fmt.Errorf("looking at what the data plane runs: %w", err)
+		return fmt.Errorf("inspecting the data plane: %w", err)
 	}
 	var last *lb.Program
 	if _, inside := dp.(dataplane.Heritable); !inside && runs != nil {
 		last = boundDrains(runs, o.Timeout)
 		if _, err := dp.Apply(ctx, last, lb.Diff(nil, last)); err != nil {
-			return fmt.Errorf("bounding what is open: %w", err)
+			return fmt.Errorf("shortening drain timeouts: %w", err)
 		}
 	}
 	none := &lb.Program{}
 	if _, err := dp.Apply(ctx, none, lb.Diff(last, none)); err != nil {
-		return fmt.Errorf("emptying the data plane: %w", err)
+		return fmt.Errorf("clearing the data plane: %w", err)
 	}
 	late := time.NewTimer(o.Timeout)
 	defer late.Stop()

@@ -26,13 +26,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// leave is what `fairlead proxy leave` does.
+// decommission does the same as `fairlead proxy decommission`.
 func (s *site) leave(timeout time.Duration, change func(*LeaveOptions)) error {
 	o := LeaveOptions{
 		Name: "edge-1", StateDir: s.dir, Timeout: timeout, Hub: s.hub,
 		NewDataplane: func(name string) (dataplane.Dataplane, error) {
 			if name != builtin.Name {
-				s.t.Errorf("data plane %q is to be emptied", name)
+				s.t.Errorf("got data plane %q, want builtin", name)
 			}
 			return builtin.New(builtin.Options{}), nil
 		},
@@ -49,7 +49,7 @@ func (s *site) leave(timeout time.Duration, change func(*LeaveOptions)) error {
 
 func forced(o *LeaveOptions) { o.Force = true }
 
-// says is the phase and the reason that the hub hears.
+// phaseAndReason returns the Proxy's phase and the reason of its Ready condition.
 func (s *site) says() (phase v1alpha1.ProxyPhase, reason string) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -63,11 +63,11 @@ func (s *site) says() (phase v1alpha1.ProxyPhase, reason string) {
 func (s *site) mustSay(phase v1alpha1.ProxyPhase, reason string) {
 	s.t.Helper()
 	if p, r := s.says(); p != phase || r != reason {
-		s.t.Errorf("the hub hears phase %q, %s; want %q, %s", p, r, phase, reason)
+		s.t.Errorf("got phase %q, reason %s; want %q, %s", p, r, phase, reason)
 	}
 }
 
-// hold opens a connection that is relayed.
+// openConnection opens a connection and waits until p relays it.
 func (s *site) hold(p *process) net.Conn {
 	s.t.Helper()
 	c, err := net.Dial("tcp", s.tcp.String())
@@ -83,22 +83,22 @@ func isCut(t *testing.T, c net.Conn) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("got %v, want the connection cut", err)
+		t.Errorf("got %v, want a closed connection", err)
 	}
 }
 
 func (s *site) noFile() {
 	s.t.Helper()
-	if _, err := os.Stat(filepath.Join(s.dir, "edge-1.last-good")); !errors.Is(err, fs.ErrNotExist) {
-		s.t.Errorf("the last-good file is there (%v)", err)
+	if _, err := os.Stat(filepath.Join(s.dir, "edge-1.checkpoint")); !errors.Is(err, fs.ErrNotExist) {
+		s.t.Errorf("checkpoint was not removed (%v)", err)
 	}
 }
 
-// serving is a site whose process serves and reports.
+// startServing starts a proxy and waits until it serves traffic and has reported its status.
 func serving(t *testing.T) (*site, *process) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	return s, p
 }
@@ -109,23 +109,23 @@ func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
 	left := make(chan error, 1)
 	go func() { left <- s.leave(time.Minute, nil) }()
 	s.until("new connections are refused", func() bool { return s.answers() != nil })
-	s.until("the hub hears that it leaves", func() bool {
+	s.until("the status shows Decommissioning", func() bool {
 		phase, reason := s.says()
 		return phase == v1alpha1.ProxyStarting && reason == report.ReasonLeaving
 	})
 	s.hub.mu.Lock()
 	if through := s.hub.proxies["edge-1"].Status.AppliedResourceVersions; len(through) != 0 {
-		t.Errorf("while it leaves it is through %+v", through)
+		t.Errorf("applied versions = %+v while decommissioning, want none", through)
 	}
 	s.hub.mu.Unlock()
 	s.noFile()
 	if !errors.Is(ended(p), errRuns) {
-		t.Error("it has ended with an open connection")
+		t.Error("proxy exited with an open connection")
 	}
-	// Nobody may take over now.
+	// A hot restart is rejected during decommissioning.
 	next := s.startBlind(nil)
-	if err := <-next.ended; err == nil || !strings.Contains(err.Error(), "leaves") {
-		t.Errorf("one who takes over from a proxy that leaves: %v", err)
+	if err := <-next.ended; err == nil || !strings.Contains(err.Error(), "being decommissioned") {
+		t.Errorf("hot restart during decommissioning: got %v, want a rejection", err)
 	}
 	held.Close()
 	if err := <-left; err != nil {
@@ -136,7 +136,7 @@ func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
 	}
 	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
 
-	// The next start of that name registers anew, and serves.
+	// A decommissioned proxy can be started again.
 	again := s.start(nil)
 	s.writes(again)
 	if err := s.answers(); err != nil {
@@ -154,21 +154,20 @@ func TestALeavingProxyCutsWhenItsTimeIsUp(t *testing.T) {
 	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
 }
 
-// What an older process has open goes before the proxy has left.
 func TestALeavingProxyTakesItsElderAlong(t *testing.T) {
 	s, elder := serving(t)
 	held := s.hold(elder)
 	next := s.start(nil)
 	s.writes(next)
 	if !errors.Is(ended(elder), errRuns) {
-		t.Fatal("the elder has ended")
+		t.Fatal("old process exited early")
 	}
 	if err := s.leave(100*time.Millisecond, nil); err != nil {
 		t.Fatal(err)
 	}
 	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
 	if o := elder.o.Dataplane.(*builtin.Dataplane).Open(); !o.Empty() {
-		t.Errorf("the proxy has left, and its elder has open %+v", o)
+		t.Errorf("old process has connections after decommissioning: %+v", o)
 	}
 	isCut(t, held)
 	if err := <-elder.ended; err != nil {
@@ -181,12 +180,12 @@ func TestNobodyLeavesUnheard(t *testing.T) {
 	held := s.hold(p)
 	s.hub.leave()
 	if err := s.leave(time.Minute, nil); !strings.Contains(errorText(err), "--force") {
-		t.Errorf("the hub is away: %v", err)
+		t.Errorf("unreachable hub: got %v, want an error that suggests --force", err)
 	}
 	if err := s.answers(); err != nil {
-		t.Errorf("it was refused, and yet: %v", err)
+		t.Errorf("proxy stopped serving after a rejected request: %v", err)
 	}
-	s.until("it goes on to serve what is open", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).Open(); return !o.Empty() })
+	s.until("the connection is still open", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).Open(); return !o.Empty() })
 
 	if err := s.leave(0, forced); err != nil {
 		t.Errorf("forced: %v", err)
@@ -197,7 +196,7 @@ func TestNobodyLeavesUnheard(t *testing.T) {
 	}
 	s.hub.comeBack()
 	if phase, _ := s.says(); phase != v1alpha1.ProxyServing {
-		t.Errorf("phase %q, though the hub was away", phase)
+		t.Errorf("phase = %q, want Serving because the hub was unreachable", phase)
 	}
 }
 
@@ -208,7 +207,6 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// Where no process runs, leaving does it all by itself.
 func TestAProxyThatDoesNotRunLeaves(t *testing.T) {
 	s, p := serving(t)
 	p.stop()
@@ -218,16 +216,16 @@ func TestAProxyThatDoesNotRunLeaves(t *testing.T) {
 	s.mustSay(v1alpha1.ProxyServing, report.ReasonServing)
 	s.hub.leave()
 	if err := s.leave(time.Second, nil); !strings.Contains(errorText(err), "--force") {
-		t.Errorf("the hub is away: %v", err)
+		t.Errorf("unreachable hub: got %v, want an error that suggests --force", err)
 	}
 	s.hub.comeBack()
 	if err := s.leave(time.Second, func(o *LeaveOptions) { o.Dataplane = "nftables" }); !strings.Contains(errorText(err), "--dataplane") {
-		t.Errorf("another data plane than it had: %v", err)
+		t.Errorf("wrong data plane: got %v, want an error that mentions --dataplane", err)
 	}
 	s.hub.mu.Lock()
 	s.hub.putReport(&v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "red", Name: "edge-1"}, Boot: p.boot})
 	s.hub.mu.Unlock()
-	for range 2 { // Once more changes nothing.
+	for range 2 { // Decommissioning is idempotent.
 		if err := s.leave(time.Second, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -236,17 +234,16 @@ func TestAProxyThatDoesNotRunLeaves(t *testing.T) {
 	}
 	s.hub.mu.Lock()
 	if n := len(s.hub.reports); n > 0 {
-		t.Errorf("%d reports are left", n)
+		t.Errorf("got %d ProxyReports, want 0", n)
 	}
 	s.hub.mu.Unlock()
 	if err := s.leave(time.Second, func(o *LeaveOptions) { o.StateDir = t.TempDir() }); !strings.Contains(errorText(err), "--state-dir") {
-		t.Errorf("another state directory: %v", err)
+		t.Errorf("wrong state directory: got %v, want an error that mentions --state-dir", err)
 	}
 }
 
-// A process of that name that runs elsewhere is seen by its Lease.
 func TestNobodyLeavesForAProxyThatRunsElsewhere(t *testing.T) {
-	for name, renewed := range map[string]bool{"it runs": true, "it is silent": false} {
+	for name, renewed := range map[string]bool{"running": true, "stopped": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				hub := newFakeHub(&journal{})
@@ -281,18 +278,18 @@ func TestNobodyLeavesForAProxyThatRunsElsewhere(t *testing.T) {
 					Dataplane: "fake", NewDataplane: func(string) (dataplane.Dataplane, error) { return dp, nil },
 				})
 				left := hub.proxies["edge-1"].Status.Phase == v1alpha1.ProxyLeft
-				if renewed != (err != nil) || left == renewed || renewed && !strings.Contains(err.Error(), "elsewhere") {
-					t.Errorf("left is %v: %v", left, err)
+				if renewed != (err != nil) || left == renewed || renewed && !strings.Contains(err.Error(), "still being renewed") {
+					t.Errorf("unexpected result: decommissioned = %v, error = %v", left, err)
 				}
 				if renewed == dp.closed {
-					t.Errorf("the data plane was looked at: %v", dp.closed)
+					t.Errorf("data plane closed = %v, want the opposite", dp.closed)
 				}
 			})
 		})
 	}
 }
 
-// Connections of frontends that never cut are cut all the same when the time is up.
+// A drain timeout of 0 means no timeout, so it is capped too.
 func TestDrainsAreBounded(t *testing.T) {
 	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"red": {Pools: map[lb.PoolID]*lb.Pool{}}}}
 	for i, drain := range []time.Duration{0, time.Second, time.Hour} {
@@ -306,12 +303,12 @@ func TestDrainsAreBounded(t *testing.T) {
 		got := boundDrains(p, timeout)
 		for i, w := range want {
 			if d := got.Tenants["red"].Pools[lb.PoolID(fmt.Sprint(i))].DrainTimeout; d != w {
-				t.Errorf("within %v, pool %d drains %v, want %v", timeout, i, d, w)
+				t.Errorf("limit %v, pool %d: drain timeout = %v, want %v", timeout, i, d, w)
 			}
 		}
 	}
 	if p.Tenants["red"].Pools["0"].DrainTimeout != 0 {
-		t.Error("the Program itself has changed")
+		t.Error("the input Config was modified")
 	}
 }
 
@@ -320,26 +317,25 @@ func TestTheLastWordIsNotSaidToAnotherHub(t *testing.T) {
 	hub.own = watch.NewSelf(watch.NewInbox(func(watch.Resource, string) {}))
 	w := report.Departure{Hub: hub, Name: "edge-1", HubUID: hub.uid, Logger: slog.New(slog.DiscardHandler)}
 	if err := w.TryPublish(t.Context()); err != nil {
-		t.Errorf("the hub has no Proxy: %v", err)
+		t.Errorf("TryPublish without a Proxy: %v", err)
 	}
 	hub.bare = true
 	if err := w.TryPublish(t.Context()); err == nil {
-		t.Error("it is said to a hub that serves no Proxies")
+		t.Error("TryPublish succeeded without the Proxy CRD")
 	}
 	hub.bare, hub.uid = false, "another"
 	if err := w.TryPublish(t.Context()); err == nil {
-		t.Error("it is said to another hub")
+		t.Error("TryPublish succeeded on a different hub")
 	}
 }
 
-// A hub that says nothing of Proxies, or another one, is none that was told.
 func TestNobodyLeavesByTheWordOfAnotherHub(t *testing.T) {
 	for name, c := range map[string]struct {
 		change, back func(h *fakeHub)
 		says         string
 	}{
-		"nothing is installed": {func(h *fakeHub) { h.bare = true }, func(h *fakeHub) { h.bare = false }, "could not find the requested resource"},
-		"another hub":          {func(h *fakeHub) { h.uid = "another" }, func(h *fakeHub) { h.uid = "hub-uid" }, "another hub"},
+		"missing CRDs":  {func(h *fakeHub) { h.bare = true }, func(h *fakeHub) { h.bare = false }, "could not find the requested resource"},
+		"different hub": {func(h *fakeHub) { h.uid = "another" }, func(h *fakeHub) { h.uid = "hub-uid" }, "different hub"},
 	} {
 		for _, runs := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, runs %v", name, runs), func(t *testing.T) {
@@ -357,14 +353,14 @@ func TestNobodyLeavesByTheWordOfAnotherHub(t *testing.T) {
 				}
 				change(c.change)
 				if err := s.leave(time.Second, nil); !strings.Contains(errorText(err), c.says) || !strings.Contains(err.Error(), "--force") {
-					t.Errorf("leaving: %v", err)
+					t.Errorf("unexpected result from Decommission: %v", err)
 				}
-				if _, err := os.Stat(filepath.Join(s.dir, "edge-1.last-good")); err != nil {
+				if _, err := os.Stat(filepath.Join(s.dir, "edge-1.checkpoint")); err != nil {
 					t.Error(err)
 				}
 				if runs {
 					if err := s.answers(); err != nil {
-						t.Errorf("it was refused, and yet: %v", err)
+						t.Errorf("proxy stopped serving after a rejected request: %v", err)
 					}
 				}
 				change(c.back)
@@ -378,7 +374,7 @@ func TestNobodyLeavesByTheWordOfAnotherHub(t *testing.T) {
 	}
 }
 
-// A proxy that has told another hub that this isn't the one that it serves leaves that one: the first one is lost.
+// A frozen proxy is registered with the replacement hub, so it is decommissioned there.
 func TestAProxyLeavesTheHubThatTookTheFirstOnesPlace(t *testing.T) {
 	s, p := serving(t)
 	s.hub.replace("another")

@@ -63,7 +63,7 @@ func (p *poolDiagnosis) fail(now time.Time, reason, message string) {
 	p.reason, p.message, p.last = reason, message, now
 }
 
-// diagnose runs a diagnoser on the applied Program until ctx ends, and has its results reported.
+// diagnose periodically diagnoses the applied Config and reports the results, until ctx is done.
 func (l *loop) diagnose(ctx context.Context) {
 	d := diagnoser{o: l.o, pools: map[dataplane.PoolRef]*poolDiagnosis{}}
 	tick := time.NewTicker(diagnoseInterval)
@@ -121,7 +121,7 @@ func (d *diagnoser) run(program *lb.Program, now time.Time) map[lb.ObjectRef]lb.
 	return out
 }
 
-// track starts a round by making d.pools match the Program.
+// track starts a round by updating d.pools to match the Config.
 func (d *diagnoser) track(program *lb.Program) {
 	d.round++
 	for id, t := range program.Tenants {

@@ -14,8 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// fullDisk is a world whose proxy has started from a file that can't be written now, and serves a fleet. The hub's copy is of before the
-// fleet was there.
+// startWithFullDisk returns a proxy that serves f and cannot write its checkpoint, a hub backup
+// from before f existed, and a function that frees the disk.
 func fullDisk(t *testing.T, dir string, f fleetOf) (w *world, old fakeCopy, back func()) {
 	t.Helper()
 	w = newWorld(t, dir)
@@ -37,7 +37,7 @@ func fullDisk(t *testing.T, dir string, f fleetOf) (w *world, old fakeCopy, back
 	return w, old, back
 }
 
-// renewed says that the hub has a Lease of this process.
+// holdsLease reports whether the current process has written the Lease.
 func (w *world) renewed() bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -45,7 +45,8 @@ func (w *world) renewed() bool {
 	return l != nil && l.Annotations[v1alpha1.AnnotationBoot] == w.proxy.Boot()
 }
 
-// A proxy whose disk is full tells the hub that took the first one's place what it serves, and its next process knows of that.
+// With a full disk, the proxy still reports its addresses to a changed hub, and stays frozen across
+// a restart.
 func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 	for reason, change := range map[string]func(h *fakeHub, old fakeCopy){
 		v1alpha1.ReasonHubRestored: (*fakeHub).restore,
@@ -70,7 +71,7 @@ func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 					w.isFrozen(reason)
 					w.wantAgainst("shop", "192.0.2.1 web TCP/80")
 					w.wantAgainst("lab", "192.0.2.2 api TCP/80")
-					if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "it serves what it had") {
+					if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "serving its last known configuration") {
 						t.Errorf("condition %+v", c)
 					}
 					if !w.renewed() {
@@ -79,7 +80,7 @@ func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 					before := w.statuses()
 					settle(time.Minute)
 					if n := w.statuses() - before; n > 0 {
-						t.Errorf("%d writes of status in a minute of rest", n)
+						t.Errorf("got %d status writes in an idle minute, want 0", n)
 					}
 				}
 				frozen()
@@ -97,14 +98,15 @@ func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 				w.isThawed(1)
 				w.serves(ours...)
 				if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != "" || g.Hub.HubUID != w.hub.uid {
-					t.Errorf("the file: %v, %+v", err, g.Hub)
+					t.Errorf("got error %v and identity %+v, want the current hub", err, g.Hub)
 				}
 			})
 		})
 	}
 }
 
-// What a full disk's file has may be somebody else's by now, if the proxy has let go of it since: the next process doesn't insist on it.
+// The checkpoint is missing a deletion, so the next process must not claim an address that was
+// reallocated.
 func TestANextProcessLeavesToOthersWhatItsFileLacksTheEndOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -132,7 +134,7 @@ func TestANextProcessLeavesToOthersWhatItsFileLacksTheEndOf(t *testing.T) {
 	})
 }
 
-// Once the ledger has thawed, something would be proven: a file that can't be written holds that up, and the mark goes on to count.
+// Finishing the resync would acknowledge changes, which requires a writable checkpoint.
 func TestAFullDiskHoldsUpWhatWouldBeProvenOfAChangedHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -152,7 +154,7 @@ func TestAFullDiskHoldsUpWhatWouldBeProvenOfAChangedHub(t *testing.T) {
 		settle(5 * time.Second)
 		w.isFrozen(v1alpha1.ReasonHubReplaced)
 		if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != v1alpha1.ReasonHubReplaced {
-			t.Errorf("the file: %v, %+v", err, g.Hub)
+			t.Errorf("got error %v and identity %+v, want it frozen", err, g.Hub)
 		}
 		back()
 		settle(5 * time.Second)
@@ -160,7 +162,8 @@ func TestAFullDiskHoldsUpWhatWouldBeProvenOfAChangedHub(t *testing.T) {
 	})
 }
 
-// Where the mark can't be written either, the hub that changed hears nothing: the next process would know it again.
+// Writing to a changed hub before the change is on disk would hide the change from the next
+// process.
 func TestAHubThatChangesHearsNothingBeforeTheMarkSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -187,7 +190,7 @@ func TestAHubThatChangesHearsNothingBeforeTheMarkSaysSo(t *testing.T) {
 	})
 }
 
-// The first hub again is told that this process is there, and nothing else.
+// Back on its original hub, the proxy registers but acknowledges nothing.
 func TestAProxyWithAFullDiskComesBackToItsFirstHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -214,7 +217,7 @@ func TestAProxyWithAFullDiskComesBackToItsFirstHub(t *testing.T) {
 		back()
 		settle(5 * time.Second)
 		if st, c := w.status(), w.ready(); c.Reason != report.ReasonServing || len(st.AppliedResourceVersions) == 0 {
-			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
+			t.Errorf("condition = %+v, applied versions = %+v; want Serving with versions", c, st.AppliedResourceVersions)
 		}
 	})
 }

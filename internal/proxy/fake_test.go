@@ -23,8 +23,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// fakeDataplane serves nothing, but keeps to the contract: it checks that
-// changes lead from the former Program to the next, and fails at a set rate.
+// fakeDataplane carries no traffic. It verifies that each diff leads to the next Config, and can
+// inject failures.
 type fakeDataplane struct {
 	fault   dataplane.PathFault
 	t       *testing.T
@@ -34,9 +34,8 @@ type fakeDataplane struct {
 	refuse  map[lb.Socket]string
 	failing float64
 	slow    time.Duration
-	// without: everything is served without something.
-	without bool
-	// observation is what Observe says.
+	// degraded makes Check report an unsupported field for every frontend.
+	without     bool
 	observation dataplane.Observation
 	changed     chan struct{}
 	closed      bool
@@ -45,14 +44,13 @@ type fakeDataplane struct {
 
 func (d *fakeDataplane) Name() string { return "fake" }
 
-// Check finds, if so told, that something can't be done for any port.
 func (d *fakeDataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
 		if d.without {
 			out = append(out, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer, Port: f.ID.Port, Protocol: f.ID.Protocol},
-				Field:  "spec.proxy.clientAddress", Reason: "NotSupported", Message: "it can't be kept", Effect: lb.ServedWithout,
+				Field:  "spec.proxy.clientAddress", Reason: "NotSupported", Message: "cannot preserve the source IP", Effect: lb.ServedWithout,
 			})
 		}
 	}
@@ -77,10 +75,10 @@ func (d *fakeDataplane) Apply(_ context.Context, next *lb.Program, c lb.Changes)
 	defer d.mu.Unlock()
 	d.applies++
 	if rand.Float64() < d.failing {
-		return dataplane.Outcome{}, errors.New("failing now and then")
+		return dataplane.Outcome{}, errors.New("injected failure")
 	}
 	if again := lb.Diff(c.ApplyTo(d.program), next); !again.Empty() {
-		d.t.Errorf("changes do not lead from the former Program to the next: %+v are left", again)
+		d.t.Errorf("applying the diff does not produce the next Config; remaining changes: %+v", again)
 	}
 	d.program = next
 	d.journal.add("apply")
@@ -89,7 +87,7 @@ func (d *fakeDataplane) Apply(_ context.Context, next *lb.Program, c lb.Changes)
 		if reason := d.refuse[l.Socket]; reason != "" {
 			out.Refused = append(out.Refused, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(l.Frontends[0].Tenant), Name: l.Frontends[0].LoadBalancer, Port: l.Socket.Port, Protocol: l.Socket.Protocol},
-				Reason: reason, Message: "it is refused",
+				Reason: reason, Message: "port rejected",
 			})
 		}
 	}
@@ -119,7 +117,7 @@ func (d *fakeDataplane) observe(o dataplane.Observation) {
 	}
 }
 
-// journal is the order in which things were done.
+// journal records the order of operations.
 type journal struct {
 	mu    sync.Mutex
 	lines []string
@@ -139,7 +137,7 @@ func (j *journal) take() []string {
 	return out
 }
 
-// fakeChecker finds what it is told.
+// fakeChecker returns the health results that the test sets.
 type fakeChecker struct {
 	mu       sync.Mutex
 	probes   []lb.Probe
@@ -160,7 +158,7 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 func (c *fakeChecker) Verdicts() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.verdicts }
 func (c *fakeChecker) Changed() <-chan struct{} { return c.changed }
 
-// find gives all probes this verdict.
+// setAll sets the status of every probe.
 func (c *fakeChecker) find(v lb.Verdict) {
 	c.mu.Lock()
 	next := lb.Health{}
@@ -178,7 +176,7 @@ func (c *fakeChecker) find(v lb.Verdict) {
 	}
 }
 
-// fakeNames stand for what the test says.
+// fakeResolver returns the DNS results that the test sets.
 type fakeNames struct {
 	mu        sync.Mutex
 	wanted    []string
@@ -202,7 +200,7 @@ func (n *fakeNames) Addresses() map[string][]netip.Addr {
 func (n *fakeNames) Changed() <-chan struct{} { return n.changed }
 func (n *fakeNames) Err(name string) error    { n.mu.Lock(); defer n.mu.Unlock(); return n.errs[name] }
 
-// stand lets a name stand for these addresses, or fail.
+// setResult sets the addresses and the lookup error of a name.
 func (n *fakeNames) stand(name string, err error, addresses ...string) {
 	n.mu.Lock()
 	n.addresses, n.errs = maps.Clone(n.addresses), maps.Clone(n.errs)
@@ -217,7 +215,7 @@ func (n *fakeNames) stand(name string, err error, addresses ...string) {
 	}
 }
 
-// world is a proxy over fakes; the test plays the watches.
+// fixture runs a proxy with fake dependencies. The test delivers the watch events.
 type world struct {
 	probe   func(lb.Probe) error
 	t       *testing.T
@@ -229,16 +227,15 @@ type world struct {
 	proxy   *Proxy
 	stop    func()
 	version int
-	// own addresses of the host.
-	own []netip.Addr
+	own     []netip.Addr
 }
 
-// fakeSource leaves the Inbox to the test.
+// fakeSource delivers no events.
 type fakeSource struct{}
 
 func (fakeSource) Watch(ctx context.Context, _ *watch.Inbox, _ *watch.Self) { <-ctx.Done() }
 
-// newWorld is to be called in a synctest bubble.
+// newFixture starts a proxy. It must be called in a synctest bubble.
 func newWorld(t *testing.T, stateDir string) *world {
 	t.Helper()
 	w := unstarted(t)
@@ -278,7 +275,7 @@ func (w *world) start(stateDir string) {
 	}
 }
 
-// restart starts the next process, whose data plane is empty, before the same hub; the former one was stopped.
+// restart starts a new process with an empty data plane and the same hub. Call stop first.
 func (w *world) restart(stateDir string) {
 	w.dp = &fakeDataplane{t: w.t, refuse: map[lb.Socket]string{}, changed: make(chan struct{}, 1), journal: w.journal}
 	w.start(stateDir)
@@ -286,7 +283,7 @@ func (w *world) restart(stateDir string) {
 
 func (w *world) next() string { w.version++; return strconv.Itoa(w.version) }
 
-// list says that all five resources hold these objects.
+// list delivers a full list of every kind, containing the given objects.
 func (w *world) list(objects ...watch.Object) {
 	by := map[watch.Resource][]watch.Object{}
 	for _, o := range objects {
@@ -297,7 +294,7 @@ func (w *world) list(objects ...watch.Object) {
 	}
 }
 
-// set says that an object is there, new or changed.
+// set delivers an add or update event.
 func (w *world) set(o watch.Object) {
 	o = o.DeepCopyObject().(watch.Object)
 	o.SetResourceVersion(w.next())
@@ -308,7 +305,7 @@ func (w *world) delete(o watch.Object) {
 	w.proxy.inbox.Delete(watch.ResourceOf(o), watch.KeyOf(o), w.next())
 }
 
-// status is the Proxy's, as the hub has it.
+// status returns the Proxy status that is stored in the hub.
 func (w *world) status() v1alpha1.ProxyStatus {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -330,16 +327,16 @@ func (w *world) statuses() int {
 	return w.hub.statuses
 }
 
-// serves fails the test unless these sockets are listened on.
+// expectListeners fails the test unless the proxy listens on exactly these sockets.
 func (w *world) serves(want ...string) {
 	w.t.Helper()
 	got, _ := w.dp.served()
 	if !slices.Equal(got, want) {
-		w.t.Errorf("serves %v, wanted %v", got, want)
+		w.t.Errorf("listeners = %v, want %v", got, want)
 	}
 }
 
-// settle lets a time pass, and everything that is due in it happen.
+// advance moves the fake clock forward and waits until all goroutines are idle.
 func settle(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()

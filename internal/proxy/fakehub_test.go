@@ -22,8 +22,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// fakeHub keeps what proxies write, with versions and conflicts like an API
-// server. It fails at a set rate, before or after the write took effect.
+// fakeHub is an in-memory watch.Hub with resource versions and conflicts. It can inject failures
+// before or after a write takes effect.
 type fakeHub struct {
 	mu      sync.Mutex
 	uid     string
@@ -33,33 +33,36 @@ type fakeHub struct {
 	leases  map[watch.Key]*coordinationv1.Lease
 	failing float64
 	away    bool
-	// nameless: nobody may read its kube-system namespace; readOnly: nobody may update a Proxy.
+	// forbidUID rejects reads of the kube-system namespace. readOnly rejects Proxy updates.
 	nameless bool
 	readOnly bool
-	// bare: it serves no Proxies, as one where nothing is installed.
+	// noCRDs simulates a hub without the Proxy CRD.
 	bare bool
-	// slow is how long it takes to answer who asks for a Proxy, which is connected at once.
+	// latency delays the response of GetProxy, but not its connection.
 	slow   time.Duration
 	forbid map[string]bool
-	// ending are the namespaces that are being deleted, ended counts the writes that they refused.
+	// terminating marks namespaces that are being deleted. terminatingWrites counts the writes that
+	// they rejected.
 	ending map[string]bool
 	ended  int
-	// trouble is how writes of a namespace's report fail, troubled how many did; hung: no request is answered.
+	// faults selects how report writes fail in each namespace, and faultCount counts those failures.
+	// hung makes all requests time out.
 	trouble  map[string]string
 	troubled int
 	hung     bool
 	statuses int
 	journal  *journal
 	own      *watch.Self
-	// others are further processes of that name.
+	// others belong to additional processes with the same proxy name.
 	others []*watch.Self
-	// dying: it takes the next write of status, its watches say so, and it goes away without an answer.
+	// crashAfterStatus makes the hub apply the next status update and become unreachable before it
+	// responds.
 	dying bool
-	// onUID is called whenever its UID is read.
+	// onUID is called on every call to UID.
 	onUID func()
-	// onStatus is called once, when a write of status has taken effect and is not answered yet.
+	// onStatus is called once, between applying a status update and responding.
 	onStatus func()
-	// onReport is called before each write of a report takes effect.
+	// onReport is called during each write of a report.
 	onReport func()
 }
 
@@ -73,7 +76,7 @@ func (h *fakeHub) fail(rate float64) { h.mu.Lock(); defer h.mu.Unlock(); h.faili
 func (h *fakeHub) leave()            { h.mu.Lock(); defer h.mu.Unlock(); h.away = true }
 func (h *fakeHub) comeBack()         { h.mu.Lock(); defer h.mu.Unlock(); h.away = false }
 
-// call runs f as a request.
+// call runs f under the lock and injects the configured failures.
 func (h *fakeHub) call(f func() error) error {
 	h.mu.Lock()
 	if h.hung {
@@ -91,14 +94,13 @@ func (h *fakeHub) call(f func() error) error {
 	}
 	err := f()
 	if err == nil && luck < h.failing {
-		return errors.New("connection reset before the answer")
+		return errors.New("connection reset before the response")
 	}
 	return err
 }
 
 var anything = schema.GroupResource{Resource: "things"}
 
-// ofProxies is by what a hub says that it lacks a Proxy.
 var ofProxies = schema.GroupResource{Group: v1alpha1.GroupVersion.Group, Resource: "proxies"}
 
 func (h *fakeHub) UID(context.Context) (out string, err error) {
@@ -117,7 +119,7 @@ func (h *fakeHub) UID(context.Context) (out string, err error) {
 	})
 }
 
-// fakeCopy is what a fakeHub held at one moment.
+// hubBackup is a snapshot of a fakeHub.
 type fakeCopy struct {
 	version int
 	proxies map[string]*v1alpha1.Proxy
@@ -131,14 +133,13 @@ func (h *fakeHub) copy() fakeCopy {
 	return fakeCopy{h.version, maps.Clone(h.proxies), maps.Clone(h.reports), maps.Clone(h.leases)}
 }
 
-// restore goes back to a copy.
 func (h *fakeHub) restore(c fakeCopy) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.version, h.proxies, h.reports, h.leases = c.version, maps.Clone(c.proxies), maps.Clone(c.reports), maps.Clone(c.leases)
 }
 
-// replace makes it another, empty hub.
+// replace turns h into an empty hub with a different UID.
 func (h *fakeHub) replace(uid string) {
 	h.restore(fakeCopy{1, map[string]*v1alpha1.Proxy{}, map[watch.Key]*v1alpha1.ProxyReport{}, map[watch.Key]*coordinationv1.Lease{}})
 	h.mu.Lock()
@@ -171,7 +172,7 @@ func (h *fakeHub) GetProxy(ctx context.Context, name string) (out *v1alpha1.Prox
 	})
 }
 
-// each tells every process that watches its own objects.
+// notify calls f for every watching process.
 func (h *fakeHub) each(f func(*watch.Self)) {
 	f(h.own)
 	for _, o := range h.others {
@@ -179,7 +180,7 @@ func (h *fakeHub) each(f func(*watch.Self)) {
 	}
 }
 
-// put writes a Proxy; the watch says so at once.
+// put stores a Proxy and delivers the watch event synchronously.
 func (h *fakeHub) put(px *v1alpha1.Proxy) *v1alpha1.Proxy {
 	px = px.DeepCopy()
 	px.ResourceVersion = h.next()
@@ -241,7 +242,7 @@ func (h *fakeHub) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1a
 		slow()
 	}
 	if lost {
-		return nil, errors.New("connection reset before the answer")
+		return nil, errors.New("connection reset before the response")
 	}
 	return out, err
 }
@@ -272,7 +273,7 @@ func (h *fakeHub) GetReport(_ context.Context, namespace, name string) (out *v1a
 	})
 }
 
-// putReport writes a report; the watch says so at once.
+// putReport stores a report and delivers the watch event synchronously.
 func (h *fakeHub) putReport(r *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 	r = r.DeepCopy()
 	r.ResourceVersion = h.next()
@@ -281,14 +282,14 @@ func (h *fakeHub) putReport(r *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 	return r.DeepCopy()
 }
 
-// dropReport deletes one likewise.
+// dropReport deletes a report and delivers the watch event synchronously.
 func (h *fakeHub) dropReport(k watch.Key) {
 	delete(h.reports, k)
 	version := h.next()
 	h.each(func(o *watch.Self) { o.DeleteReport(k.Namespace, version) })
 }
 
-// fails is what becomes of a write of a namespace's report, if it fails.
+// injectedError returns the configured error for report writes in the namespace, if any.
 func (h *fakeHub) fails(namespace string) error {
 	h.mu.Lock()
 	how := h.trouble[namespace]

@@ -10,13 +10,16 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// fenceWithin bounds how long a hub that takes connections may take to say whether this proxy is fenced before the last-good file is served.
+// fenceReadTimeout limits how long startup waits for a reachable hub to return spec.fenced before
+// the proxy serves its checkpoint.
 const fenceWithin = 10 * time.Second
 
 const fenceRetryDelay = 50 * time.Millisecond
 
-// askFence reads the own Proxy live, and returns a channel that is closed once the last-good file may be served: who was fenced while
-// it didn't run must not serve what is another's by now. A hub that can't be reached within patience is not waited for.
+// startFenceCheck reads this Proxy from the hub, and returns a channel that is closed when the wait
+// is over. A proxy that was fenced while stopped must not serve its checkpoint, because its
+// addresses may have been reallocated. If no connection succeeds within initialSyncTimeout, the
+// wait ends early.
 func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 	answered, may := make(chan struct{}), make(chan struct{})
 	var reached atomic.Bool
@@ -43,7 +46,7 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 		if !reached.Load() {
 			return
 		}
-		l.log.Warn("hub takes connections, and has not said yet whether this proxy is fenced; the last-good file waits for that", "within", fenceWithin)
+		l.log.Warn("hub is responding slowly; waiting to read the Proxy's spec.fenced before serving the checkpoint", "timeout", fenceWithin)
 		select {
 		case <-answered:
 		case <-ctx.Done():
@@ -52,7 +55,8 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 	return may
 }
 
-// readFence returns whether the hub has said whether this proxy is fenced, which Own knows then. It sets reached once there is a connection.
+// readFence reads spec.fenced into l.self and reports whether it succeeded. It sets reached as soon
+// as it connects to the hub.
 func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
 	era, _ := l.inbox.Generation()
 	px, err := l.o.Hub.GetProxy(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
@@ -67,7 +71,7 @@ func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
 		return true
 	}
 	if err != nil {
-		l.log.Debug("own Proxy can't be read", "err", err)
+		l.log.Debug("failed to read Proxy", "err", err)
 		return false
 	}
 	return l.own.ObserveFence(era, px)

@@ -18,7 +18,6 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// A proxy that was fenced while it didn't run serves nothing from its file before a hub that answers, however slow that is.
 func TestASlowHubsFenceIsReadBeforeTheFileIsServed(t *testing.T) {
 	for name, frozen := range map[string]bool{"same hub": false, "frozen": true} {
 		t.Run(name, func(t *testing.T) {
@@ -37,7 +36,7 @@ func TestASlowHubsFenceIsReadBeforeTheFileIsServed(t *testing.T) {
 					w.isFrozen(v1alpha1.ReasonHubReplaced)
 				}
 				w.stop()
-				w.fence(&v1alpha1.Fence{By: "me", Reason: "its addresses are others' by now"})
+				w.fence(&v1alpha1.Fence{By: "me", Reason: "addresses were reallocated"})
 				w.hub.mu.Lock()
 				w.hub.slow = 3 * time.Second
 				w.hub.mu.Unlock()
@@ -48,14 +47,14 @@ func TestASlowHubsFenceIsReadBeforeTheFileIsServed(t *testing.T) {
 					w.serves()
 				}
 				if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
-					t.Errorf("last-good file of a fenced proxy: %v", err)
+					t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
 				}
 			})
 		})
 	}
 }
 
-// A hub that takes connections and never answers is waited for, but not for ever.
+// If the hub accepts connections but never responds, the proxy eventually serves its checkpoint.
 func TestAHubThatHangsIsWaitedForWithinBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -77,7 +76,7 @@ func TestAHubThatHangsIsWaitedForWithinBounds(t *testing.T) {
 	})
 }
 
-// A hub that is back and takes no writes stops who serves its file, though it can't be registered there.
+// The fence takes effect even if the hub is read-only, so that the proxy cannot register.
 func TestAFenceIsHeededByWhoCannotRegister(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -87,7 +86,7 @@ func TestAFenceIsHeededByWhoCannotRegister(t *testing.T) {
 		w.list(f.all()...)
 		settle(5 * time.Second)
 		w.stop()
-		w.fence(&v1alpha1.Fence{By: "me", Reason: "its addresses are others' by now"})
+		w.fence(&v1alpha1.Fence{By: "me", Reason: "addresses were reallocated"})
 		w.hub.leave()
 		w.restart(dir)
 		defer w.stop()
@@ -102,7 +101,6 @@ func TestAFenceIsHeededByWhoCannotRegister(t *testing.T) {
 	})
 }
 
-// What counts as a hub that is there is a connection.
 func TestAConnectionIsAHubThatIsThere(t *testing.T) {
 	at, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -125,15 +123,15 @@ func TestAConnectionIsAHubThatIsThere(t *testing.T) {
 		defer cancel()
 		var r atomic.Bool
 		if l.readFence(ctx, &r) {
-			t.Error("it has answered")
+			t.Error("readFence = true without a response")
 		}
 		return r.Load()
 	}
 	if !ask() {
-		t.Error("a hub that takes connections is away")
+		t.Error("reached = false for a hub that accepts connections")
 	}
 	at.Close()
 	if ask() {
-		t.Error("a hub that takes no connections is there")
+		t.Error("reached = true for a hub that refuses connections")
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// What is served against the ledger in a namespace that the hub has no more can't be reported there: the Proxy says so, and
-// reports it elsewhere, so that it holds up nobody.
+// Claims from a missing namespace are reported in fairlead-system, so that they do not block
+// recovery.
 func TestNamespacesThatTheHubLacksAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -31,8 +31,8 @@ func TestNamespacesThatTheHubLacksAreNamed(t *testing.T) {
 		w.wantAgainst("lab")
 		w.wantAgainst("ops", "192.0.2.3 own TCP/80")
 		says := w.condition().Message
-		if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) || !strings.Contains(says, "(lab, ops, shop)") || !strings.Contains(says, "hasn't, or deletes (lab)") {
-			t.Errorf("held %v; says %q", st.Held, says)
+		if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) || !strings.Contains(says, "(lab, ops, shop)") || !strings.Contains(says, "missing or terminating (lab)") {
+			t.Errorf("unexpected unconfirmed namespaces %v or message %q", st.Held, says)
 		}
 		elsewhere := func() []v1alpha1.MissingServedAddress {
 			if r := w.report(v1alpha1.SystemNamespace); r != nil {
@@ -41,23 +41,24 @@ func TestNamespacesThatTheHubLacksAreNamed(t *testing.T) {
 			return nil
 		}
 		if got := elsewhere(); len(got) != 1 || got[0].Namespace != "lab" || got[0].Address != "192.0.2.2" || got[0].LoadBalancer != "api" || !slices.Equal(got[0].Ports, []string{"TCP/80"}) {
-			t.Errorf("elsewhere it reports %+v", got)
+			t.Errorf("orphaned claims = %+v, want one for lab/api", got)
 		}
 		for _, o := range []watch.Object{f.webAt, f.ownAt, f.apiAt} {
 			w.set(o)
 		}
 		settle(time.Second)
 		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || len(elsewhere()) > 0 {
-			t.Errorf("the ledger is whole: status %+v; elsewhere it reports %+v", st, elsewhere())
+			t.Errorf("after restoring all Addresses: unexpected status %+v or orphaned claims %+v", st, elsewhere())
 		}
 		w.serves(ours...)
-		w.delete(f.apiAt) // A person does that, say.
+		w.delete(f.apiAt) // An operator deletes the Address.
 		settle(time.Minute)
 		w.serves(ours[0], ours[2])
 	})
 }
 
-// A write that fails has all reports read anew. What was said of a namespace that takes none stays said meanwhile, and it is left alone.
+// A failed write triggers a relist of the reports. That must not drop orphaned claims or retry the
+// missing namespace.
 func TestAFailedWriteTakesBackNothingOfANamespaceThatTheHubLacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -65,15 +66,15 @@ func TestAFailedWriteTakesBackNothingOfANamespaceThatTheHubLacks(t *testing.T) {
 		defer w.stop()
 		w.foreign(func(h *fakeHub) { h.ending["lab"], h.trouble["ops"] = true, "unavailable" })
 		w.list(f.class_, f.shop)
-		settle(10 * time.Second) // Writes of ops fail meanwhile, as if the hub were away.
+		settle(10 * time.Second) // Writes to namespace ops keep failing with 503.
 		w.foreign(func(h *fakeHub) {
 			if h.troubled < 2 || h.ended != 1 {
-				t.Errorf("%d writes in ops failed, and %d in lab, which is to be left alone", h.troubled, h.ended)
+				t.Errorf("got %d failed writes in ops and %d in lab, want at least 2 and exactly 1", h.troubled, h.ended)
 			}
 		})
 		done := w.hub.journal.take()
 		if r := w.report(v1alpha1.SystemNamespace); r == nil || len(r.ServesMissing) != 1 || slices.Contains(done, "delete "+v1alpha1.SystemNamespace) {
-			t.Errorf("in fairlead-system stands %+v, after %v", r, done)
+			t.Errorf("fairlead-system report = %+v after %v, want one orphaned claim and no deletion", r, done)
 		}
 	})
 }
@@ -94,13 +95,13 @@ func TestANamespaceThatComesBackIsToldThere(t *testing.T) {
 		missing(false)
 		settle(time.Minute)
 		w.wantAgainst("lab", "192.0.2.2 api TCP/80")
-		if st, says := w.status(), w.condition().Message; len(st.Held) > 0 || strings.Contains(says, "hasn't") || w.report(v1alpha1.SystemNamespace) != nil && len(w.report(v1alpha1.SystemNamespace).ServesMissing) > 0 {
-			t.Errorf("held %v; says %q", st.Held, says)
+		if st, says := w.status(), w.condition().Message; len(st.Held) > 0 || strings.Contains(says, "missing or terminating") || w.report(v1alpha1.SystemNamespace) != nil && len(w.report(v1alpha1.SystemNamespace).ServesMissing) > 0 {
+			t.Errorf("unexpected unconfirmed namespaces %v or message %q", st.Held, says)
 		}
 	})
 }
 
-// A Tenant whose part is in the ledger follows its agent, though another's part can't be entered: no pool has its address, say.
+// A Tenant resyncs once its Addresses are restored, even if another Tenant's cannot be.
 func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -127,7 +128,7 @@ func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 		settle(time.Second)
 		w.members("10.0.0.3")
 
-		// What is entered may be taken out again by another's word. Then it is told again, and served on.
+		// If a restored allocation is removed again, the proxy keeps serving it and claims it again.
 		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
 		w.delete(f.web)
 		settle(time.Second)
@@ -135,7 +136,7 @@ func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 		w.serves(ours...)
 		w.set(f.webAt)
 		w.set(f.web)
-		// A namespace of which nothing is served waits for the ledger.
+		// A new namespace waits until all served addresses are allocated.
 		fresh, freshAt := proxytest.LoadBalancer("fresh", "web", "192.0.2.4")
 		w.set(fresh)
 		w.set(freshAt)
@@ -153,7 +154,6 @@ func TestATenantThawsThoughAnotherCannot(t *testing.T) {
 	})
 }
 
-// One that is new adopts an epoch as others do, and has not seen the hub change.
 func TestOneThatIsNewSaysThatItSawNoChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -164,7 +164,7 @@ func TestOneThatIsNewSaysThatItSawNoChange(t *testing.T) {
 		w.set(proxytest.Tenant("shop", 4, 4))
 		settle(time.Second)
 		if st := w.status(); st.Epoch != 4 || st.ThawedEpoch != 0 {
-			t.Errorf("epoch %d, and %d in which it thawed", st.Epoch, st.ThawedEpoch)
+			t.Errorf("epoch = %d, resyncedEpoch = %d; want 4, 0", st.Epoch, st.ThawedEpoch)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		settle(time.Hour)
 		w.serves(ours...)
 
-		// The manager adopts it, one by one.
+		// The manager restores the Addresses one by one.
 		w.set(f.webAt)
 		w.set(f.ownAt)
 		settle(time.Second)
@@ -38,12 +38,13 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		w.isFrozen(v1alpha1.ReasonHubRestored)
 		w.set(f.apiAt)
 		settle(time.Second)
-		// The ledger has thawed. What is of no Tenant, and is gone, is held by it; the Tenants' agents are waited for.
+		// All Addresses match. The proxy retains the LoadBalancer in ops, which has no Tenant, and
+		// waits for the agents of lab and shop.
 		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || w.condition().Status != metav1.ConditionTrue {
-			t.Fatalf("status %+v once the ledger has thawed", st)
+			t.Fatalf("unexpected status after all Addresses were restored: %+v", st)
 		}
 		w.serves(ours...)
-		// An agent that is through changed its Service meanwhile.
+		// A changed Service takes effect once its agent has resynchronized.
 		web := f.web.DeepCopy()
 		web.Generation, web.Spec.Ports[0].TargetPort = 2, 9090
 		w.set(web)
@@ -56,16 +57,16 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		settle(time.Second)
 		w.members("10.0.0.1")
 		if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) || st.Epoch != 0 {
-			t.Fatalf("status %+v once one agent is through", st)
+			t.Fatalf("status = %+v, want only lab unconfirmed", st)
 		}
 		w.dp.mu.Lock()
 		for _, p := range w.dp.program.Tenants["shop"].Pools {
 			if p.Check.Port != 9090 {
-				t.Errorf("shop is not served as its agent says: %+v", p)
+				t.Errorf("pool = %+v, want check port 9090", p)
 			}
 		}
 		w.dp.mu.Unlock()
-		// The other Tenant is missing still; nothing of it is lost.
+		// The other Tenant is still missing, and its LoadBalancer keeps working.
 		settle(time.Hour)
 		w.serves(ours...)
 		w.set(f.api)
@@ -73,14 +74,14 @@ func TestARestoredHubFreezesWhatIsServed(t *testing.T) {
 		settle(time.Second)
 		w.isThawed(1)
 		w.serves(ours...)
-		// It follows the hub as ever.
+		// Changes apply normally again.
 		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
 		settle(time.Second)
 		w.serves(ours[1:]...)
 	})
 }
 
-// Not versions, nor the UID, but what it wrote itself tells this one.
+// The hub UID and the resource versions look normal, so only status.sequence reveals the restore.
 func TestBumpedRevisionsDoNotHideARestoredHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -98,7 +99,7 @@ func TestBumpedRevisionsDoNotHideARestoredHub(t *testing.T) {
 		old.version += 1_000_000
 		w.hub.restore(old)
 		w.version += 1_000_000
-		// The watches resume, as if nothing had been, and tell of what never was.
+		// The watches resume without a relist and deliver spurious deletions.
 		for r := range watch.NumResources {
 			w.proxy.inbox.Opened(r)
 		}
@@ -111,7 +112,7 @@ func TestBumpedRevisionsDoNotHideARestoredHub(t *testing.T) {
 	})
 }
 
-// The hub's last word was the watch's, of what it took and didn't answer.
+// The proxy learns of its last status update only from the watch, because the response is lost.
 func TestAnAnswerThatWasLostDoesNotHideARestoredHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -141,7 +142,8 @@ func TestAnAnswerThatWasLostDoesNotHideARestoredHub(t *testing.T) {
 	})
 }
 
-// Its status was not written since the copy was made: only the lists tell.
+// The status has not changed since the backup, so only the lists' resource versions reveal the
+// restore.
 func TestAListOfOldTellsOfARestoredHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -183,7 +185,7 @@ func TestAReplacedHubFreezesWhatIsServed(t *testing.T) {
 		w.serves(ours...)
 		w.wantAgainst("shop", "192.0.2.1 web TCP/80")
 
-		// It was pointed elsewhere by mistake.
+		// The proxy is pointed back at its original hub.
 		w.lost()
 		w.hub.restore(first)
 		w.hub.mu.Lock()
@@ -195,7 +197,7 @@ func TestAReplacedHubFreezesWhatIsServed(t *testing.T) {
 		w.list(f.all()...)
 		settle(time.Second)
 		if st := w.status(); len(st.AppliedResourceVersions) == 0 || w.condition().Status == metav1.ConditionTrue {
-			t.Errorf("status %+v before the first hub again", st)
+			t.Errorf("status = %+v, want it in sync with the original hub", st)
 		}
 		w.serves(ours...)
 		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
@@ -236,7 +238,7 @@ func TestAnOwnProxyThatWasDeletedUnseenFreezes(t *testing.T) {
 				w.serves(ours...)
 				if seen {
 					if c := w.condition(); c.Type != "" || len(w.status().AppliedResourceVersions) == 0 {
-						t.Errorf("condition %+v, through %+v", c, w.status().AppliedResourceVersions)
+						t.Errorf("condition = %+v, applied versions = %+v; want versions and no condition", c, w.status().AppliedResourceVersions)
 					}
 				}
 			})
@@ -244,7 +246,6 @@ func TestAnOwnProxyThatWasDeletedUnseenFreezes(t *testing.T) {
 	}
 }
 
-// What can't be confirmed is not taken, and nothing is said meanwhile.
 func TestAHubThatDoesNotSayWhoItIsIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -290,7 +291,7 @@ func TestAFencedProxyThaws(t *testing.T) {
 		settle(time.Second)
 		w.serves()
 		if st := w.status(); st.Epoch != 1 || st.ThawedEpoch != 0 {
-			t.Errorf("epoch %d, and %d in which it thawed: it serves nothing of before", st.Epoch, st.ThawedEpoch)
+			t.Errorf("epoch = %d, resyncedEpoch = %d; want 1, 0", st.Epoch, st.ThawedEpoch)
 		}
 		w.set(f.web)
 		w.set(f.webAt)
@@ -299,9 +300,9 @@ func TestAFencedProxyThaws(t *testing.T) {
 	})
 }
 
-// The next process knows no more of the hub than what the file says.
+// A new process detects the hub change from the identity in its checkpoint.
 func TestAProcessThatStartsBeforeAChangedHubIsFrozen(t *testing.T) {
-	for name, again := range map[string]bool{"changed while nobody ran": false, "frozen before": true} {
+	for name, again := range map[string]bool{"restored while stopped": false, "frozen before": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFleet()
@@ -347,7 +348,7 @@ func TestAProcessThatStartsBeforeAChangedHubIsFrozen(t *testing.T) {
 				settle(time.Second)
 				w.stop()
 
-				// And the one after it knows the hub as it is now.
+				// After the resync, another restart does not freeze.
 				w.restart(dir)
 				w.opened()
 				settle(time.Second)
@@ -387,8 +388,9 @@ func TestAHubThatChangesAgainBeginsAnew(t *testing.T) {
 	})
 }
 
-// What an agent wrote before a second change, in the epoch that the first one brought, may be lost by that. A process that
-// starts while frozen does not know whether there was one.
+// A second restore may lose the agents' writes from the first recovery, so the proxy waits for a
+// newer epoch. A process that starts frozen does the same, because it cannot rule out a second
+// restore.
 func TestAnEpochThatWasHeardWhileFrozenIsNotTakenForTheNext(t *testing.T) {
 	for name, again := range map[string]bool{"changed again": false, "restarted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -402,7 +404,7 @@ func TestAnEpochThatWasHeardWhileFrozenIsNotTakenForTheNext(t *testing.T) {
 				w.list(all...)
 				settle(time.Second)
 				if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) {
-					t.Fatalf("status %+v once one agent is through", st)
+					t.Fatalf("status = %+v, want only lab unconfirmed", st)
 				}
 				second := w.hub.copy()
 				moved := f.webNodes.DeepCopyObject().(*v1alpha1.TargetGroup)
@@ -425,7 +427,7 @@ func TestAnEpochThatWasHeardWhileFrozenIsNotTakenForTheNext(t *testing.T) {
 				settle(time.Minute)
 				w.members("10.0.0.2")
 				if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || st.Epoch != 1 {
-					t.Fatalf("status %+v before agents have written all again", st)
+					t.Fatalf("status = %+v, want lab and shop unconfirmed in epoch 1", st)
 				}
 				w.set(proxytest.Tenant("shop", 2, 2))
 				w.set(proxytest.Tenant("lab", 2, 2))
@@ -437,8 +439,8 @@ func TestAnEpochThatWasHeardWhileFrozenIsNotTakenForTheNext(t *testing.T) {
 	}
 }
 
-// A proxy that was stopped, and whose Proxy was deleted, may come back after its addresses were given to others. One that ran
-// all the time knows better.
+// If the Proxy was deleted while its process was stopped, its addresses may have been reallocated,
+// so it drops those. A process that kept running keeps claiming them.
 func TestWhoComesBackWithoutItsProxyLeavesToOthersWhatIsTheirs(t *testing.T) {
 	for name, ran := range map[string]bool{"stopped": false, "stopped twice": false, "ran": true} {
 		t.Run(name, func(t *testing.T) {
@@ -496,7 +498,7 @@ func TestWhoComesBackWithoutItsProxyLeavesToOthersWhatIsTheirs(t *testing.T) {
 	}
 }
 
-// The Lease says that a proxy is there: not before it has said that the hub has changed.
+// A renewed Lease makes the manager trust the status, so the status must show HubChanged first.
 func TestHubChangedIsSaidBeforeTheLeaseIsRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -532,7 +534,6 @@ func TestHubChangedIsSaidBeforeTheLeaseIsRenewed(t *testing.T) {
 	})
 }
 
-// The next process takes over what is frozen, and says so itself.
 func TestANextProcessTakesOverWhatIsFrozen(t *testing.T) {
 	s := newSite(t)
 	first := s.start(nil)
@@ -547,7 +548,7 @@ func TestANextProcessTakesOverWhatIsFrozen(t *testing.T) {
 	for r := range watch.NumResources {
 		next.inbox.Replace(r, nil, "5")
 	}
-	s.until("the next process to say what it serves against the ledger", func() bool {
+	s.until("the new process reports its address claims", func() bool {
 		s.hub.mu.Lock()
 		defer s.hub.mu.Unlock()
 		r := s.hub.reports[watch.Key{Namespace: "red", Name: "edge-1"}]
@@ -579,13 +580,13 @@ func TestAHubInDoubtHearsNothing(t *testing.T) {
 		w.lost()
 		w.opened()
 		for _, o := range f.all() {
-			w.set(o) // The watches that carry these are not in doubt.
+			w.set(o) // These watches were verified when they opened.
 		}
 		settle(10 * time.Minute)
 		w.serves(ours...)
 		w.hub.mu.Lock()
 		if n := w.hub.version - before; n > 0 {
-			t.Errorf("%d writes", n)
+			t.Errorf("got %d writes, want 0", n)
 		}
 		w.hub.nameless = false
 		w.hub.mu.Unlock()
@@ -596,7 +597,7 @@ func TestAHubInDoubtHearsNothing(t *testing.T) {
 	})
 }
 
-// A status write of before the change may be answered after it.
+// The response to a status update can arrive after the hub has changed.
 func TestALateAnswerDoesNotCountInAnotherHub(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)
@@ -608,11 +609,12 @@ func TestALateAnswerDoesNotCountInAnotherHub(t *testing.T) {
 	q, _ = in.BeginVerification()
 	in.FinishVerification(q, watch.HubState{HubUID: "two"})
 	if era, _ := in.Generation(); era != 1 || in.Frozen() == nil || in.Identity().Seq != 5 {
-		t.Errorf("era %d, frozen %v, memory %+v", era, in.Frozen(), in.Identity())
+		t.Errorf("generation = %d, frozen = %v, identity = %+v; want 1, non-nil, sequence 5", era, in.Frozen(), in.Identity())
 	}
 }
 
-// While its watch stands, a read that misses the own Proxy is only earlier than the watch.
+// While the Proxy's watch is connected, a read that returns NotFound may simply be ahead of the
+// delete event.
 func TestAReadIsEarlierThanTheWatch(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)
@@ -623,12 +625,12 @@ func TestAReadIsEarlierThanTheWatch(t *testing.T) {
 	q, _ = in.BeginVerification()
 	in.FinishVerification(q, watch.HubState{HubUID: "one"})
 	if in.Verified() || in.Frozen() != nil {
-		t.Errorf("sure %v, frozen %v before the watch spoke", in.Verified(), in.Frozen())
+		t.Errorf("before the delete event: verified = %v, frozen = %v; want false, nil", in.Verified(), in.Frozen())
 	}
 	in.SelfDeleted()
 	q, _ = in.BeginVerification()
 	in.FinishVerification(q, watch.HubState{HubUID: "one"})
 	if !in.Verified() || in.Frozen() != nil {
-		t.Errorf("sure %v, frozen %v after it", in.Verified(), in.Frozen())
+		t.Errorf("after the delete event: verified = %v, frozen = %v; want true, nil", in.Verified(), in.Frozen())
 	}
 }

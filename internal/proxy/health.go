@@ -9,11 +9,13 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// carried are findings of a Program that runs that say something of the next one's probes: where a pool's members are checked
-// otherwise than before, those that were Unhealthy are taken to be so still, until the new check has found something itself. Else a
-// dead one would get connections for as long. A probe that several pools come to share stands in for all of theirs, and is
-// Unhealthy if all of them were: of many ports of a node that works, one is refused where a Service has no Pod. So are members that
-// come to a pool in which another one is known to be Healthy: a host may have an address long before it serves.
+// presumedUnhealthy returns the probes in next that count as unhealthy until their first result:
+//
+//   - If a pool's health check changes, unhealthy targets stay unhealthy. If one probe replaces
+//     several, all of them must have failed, because a working node refuses the ports of Services
+//     without Pods.
+//   - A new target starts unhealthy if its pool has a healthy one, because a host may have an
+//     address long before it serves.
 func carried(runs, next *lb.Program) lb.Health {
 	if runs == nil {
 		return nil
@@ -48,7 +50,8 @@ func carried(runs, next *lb.Program) lb.Health {
 	return out
 }
 
-// newcomers calls yield for the members of next that weren't in was and of which nothing is known, while one that was in both is Healthy.
+// forEachNewTarget calls yield for each unchecked target that next adds, but only if an existing
+// target is healthy.
 func newcomers(was, next *lb.Group, found lb.Verdicts, yield func(netip.Addr)) {
 	if was == nil || was == next {
 		return
@@ -70,7 +73,7 @@ func newcomers(was, next *lb.Group, found lb.Verdicts, yield func(netip.Addr)) {
 
 func asks(c lb.Check) bool { return c.Kind != lb.CheckNone && c.Kind != "" }
 
-// carry notes what is carried over from what runs to next.
+// presumeHealth records the probes in next that count as unhealthy until their first result.
 func (l *loop) carry(next *lb.Program) {
 	for check, of := range carried(l.applied, next) {
 		for a := range of {
@@ -82,7 +85,7 @@ func (l *loop) carry(next *lb.Program) {
 	}
 }
 
-// uncarry forgets what nobody asks for any more, of probes by tenant.
+// prunePresumedHealth drops the presumed status of probes that no tenant uses any more.
 func (l *loop) uncarry(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
 	for check, of := range l.carried {
 		for a := range of {
@@ -99,10 +102,11 @@ func (l *loop) uncarry(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
 	}
 }
 
-// beliefFor is how long a predecessor's findings count where nothing was found since.
+// inheritedHealthTTL is how long the previous process's health results substitute for missing ones.
 const beliefFor = 30 * time.Second
 
-// verdicts are the checker's; where it has none, what is carried over from another check, and for a while the predecessor's.
+// currentHealth returns the checker's results. Probes without a result fall back to their presumed
+// status, and then to the previous process's result.
 func (l *loop) verdicts() lb.Health {
 	if time.Now().After(l.beforeUntil) {
 		l.before = nil
@@ -113,7 +117,7 @@ func (l *loop) verdicts() lb.Health {
 	return h
 }
 
-// overlay is own, and of before what own doesn't know yet, which is missing.
+// overlay fills the gaps in current from fallback. missing holds the fallback entries that it used.
 func overlay(own, before lb.Health) (h, missing lb.Health) {
 	for check, of := range before {
 		for a, v := range of {

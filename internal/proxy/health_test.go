@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
-// verdictsOf are those that the Program which runs has of the shop's member, one for each frontend.
+// healthOf formats a target's applied health status for each frontend in namespace shop.
 func (w *world) verdictsOf(address string) string {
 	w.dp.mu.Lock()
 	defer w.dp.mu.Unlock()
@@ -38,7 +38,7 @@ func checkedBy(port int32, kind clusterv1.HealthCheckType) *clusterv1.HealthChec
 	return &clusterv1.HealthCheck{Type: kind, Port: port}
 }
 
-// say gives the probe of a check's name a verdict.
+// setStatus sets the result of the named check.
 func (c *fakeChecker) say(check string, v lb.Verdict) {
 	c.mu.Lock()
 	next := lb.Health{}
@@ -60,7 +60,7 @@ func (c *fakeChecker) say(check string, v lb.Verdict) {
 	}
 }
 
-// forget has nothing be known of a check's probes.
+// forget removes the results of the named check.
 func (c *fakeChecker) forget(check string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,7 +73,7 @@ func (c *fakeChecker) forget(check string) {
 	c.verdicts = next
 }
 
-// The nodes of a tenant of two Services are checked at kube-proxy's health, then at their ports, and at kube-proxy's health again.
+// Two Services switch from kube-proxy's health endpoint to per-port TCP checks and back.
 func TestAnotherWayOfCheckingStartsFromWhatWasFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -98,7 +98,7 @@ func TestAnotherWayOfCheckingStartsFromWhatWasFound(t *testing.T) {
 
 		by(checkedBy(0, clusterv1.HealthCheckTCP))
 		w.hasVerdicts("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
-		settle(time.Hour) // however long the first result takes
+		settle(time.Hour) // The presumed status does not expire.
 		w.hasVerdicts("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
 		w.checker.say("TCP:9090", lb.Healthy)
 		settle(time.Millisecond)
@@ -106,7 +106,7 @@ func TestAnotherWayOfCheckingStartsFromWhatWasFound(t *testing.T) {
 
 		w.checker.forget("HTTP:10256/")
 		by(checkedBy(10256, clusterv1.HealthCheckHTTP))
-		w.hasVerdicts("HTTP:10256/ Unchecked, HTTP:10256/ Unchecked") // A port that works says that the node does.
+		w.hasVerdicts("HTTP:10256/ Unchecked, HTTP:10256/ Unchecked") // One port was healthy, so the node is not presumed down.
 
 		by(checkedBy(0, clusterv1.HealthCheckTCP))
 		w.checker.say("TCP:8080", lb.Unhealthy)
@@ -146,7 +146,7 @@ func TestAnotherPortStartsFromWhatWasFoundAtTheFormer(t *testing.T) {
 		w.hub.leave()
 		w.anew(dir)
 		settle(time.Second)
-		w.hasVerdicts("TCP:9090 Unhealthy") // over a restart, too
+		w.hasVerdicts("TCP:9090 Unhealthy") // The presumed status survives a restart.
 
 		w.hub.comeBack()
 		w.list(l, a, proxytest.Class(), g)
@@ -158,7 +158,6 @@ func TestAnotherPortStartsFromWhatWasFoundAtTheFormer(t *testing.T) {
 	})
 }
 
-// What was carried over goes with its probe.
 func TestWhatIsCarriedOverIsForgottenWithItsProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -186,7 +185,8 @@ func TestWhatIsCarriedOverIsForgottenWithItsProbe(t *testing.T) {
 	})
 }
 
-// A Machine has its address before its API server listens: until a check has found it there, others take the connections.
+// A Machine has an address before its API server listens, so it gets no traffic until it passes a
+// check.
 func TestAMemberThatComesWaitsForItsFirstCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -203,13 +203,13 @@ func TestAMemberThatComesWaitsForItsFirstCheck(t *testing.T) {
 		w.list(l, a, proxytest.Class(), g)
 		settle(time.Second)
 		come("10.0.0.2")
-		if got := w.verdictsOf("10.0.0.2"); got != "TCP:8080 Unchecked" { // nobody else is known to serve
+		if got := w.verdictsOf("10.0.0.2"); got != "TCP:8080 Unchecked" { // No other target is healthy yet.
 			t.Error(got)
 		}
 		w.checker.find(lb.Healthy)
 		settle(time.Millisecond)
 		come("10.0.0.3")
-		settle(time.Hour) // however long the first result takes
+		settle(time.Hour) // The presumed status does not expire.
 		if got := w.verdictsOf("10.0.0.3"); got != "TCP:8080 Unhealthy" {
 			t.Error(got)
 		}

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// ask has a manager ask the proxy.
+// requestRenewal sets the annotation with which a manager requests a Lease renewal.
 func (w *world) ask(question string) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -24,7 +24,6 @@ func (w *world) ask(question string) {
 	w.hub.put(px)
 }
 
-// renewal is the version of the Lease.
 func (w *world) renewal() string {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -36,7 +35,7 @@ func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
 		w := newWorld(t, "")
 		defer w.stop()
 		w.list(proxytest.Class())
-		settle(13 * time.Second) // It has renewed twice.
+		settle(13 * time.Second) // Wait for two renewals.
 		before, statuses := w.renewal(), w.statuses()
 		w.ask("one")
 		settle(0)
@@ -47,7 +46,7 @@ func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
 		w.ask("one")
 		settle(4 * time.Second)
 		if w.renewal() != before {
-			t.Error("one question was answered twice")
+			t.Error("one request caused two renewals")
 		}
 		renewals := 0
 		for i := range 100 {
@@ -58,25 +57,24 @@ func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
 			}
 		}
 		if renewals < 9 || renewals > 11 {
-			t.Errorf("%d renewals in ten seconds of questions", renewals)
+			t.Errorf("got %d renewals in 10s of requests, want 9 to 11", renewals)
 		}
 		settle(report.MinRenewInterval)
 		before = w.renewal()
 		settle(report.RenewInterval/2 - report.MinRenewInterval - time.Millisecond)
 		if w.renewal() != before {
-			t.Error("it was renewed again too soon")
+			t.Error("the Lease was renewed too early")
 		}
 		settle(report.RenewInterval)
 		if w.renewal() == before {
-			t.Error("after an answer it was never renewed")
+			t.Error("periodic renewals stopped after a request")
 		}
 		if w.statuses() != statuses {
-			t.Errorf("the questions cost %d writes of status", w.statuses()-statuses)
+			t.Errorf("renewal requests caused %d status writes, want 0", w.statuses()-statuses)
 		}
 	})
 }
 
-// A hub that comes back hears of the proxy as soon as that knows it again: nothing is added to what finding it takes.
 func TestTheLeaseIsRenewedAsSoonAsTheHubIsKnownAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -90,13 +88,13 @@ func TestTheLeaseIsRenewedAsSoonAsTheHubIsKnownAgain(t *testing.T) {
 		w.hub.comeBack()
 		for !w.proxy.inbox.Verified() {
 			if w.renewal() != before {
-				t.Fatal("the Lease was renewed while the hub was in doubt")
+				t.Fatal("the Lease was renewed before the hub was verified")
 			}
 			settle(time.Millisecond)
 		}
 		settle(time.Millisecond)
 		if w.renewal() == before {
-			t.Error("the Lease was not renewed when the hub was known")
+			t.Error("the Lease was not renewed after the hub was verified")
 		}
 	})
 }

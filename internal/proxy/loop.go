@@ -19,12 +19,14 @@ import (
 )
 
 const (
-	// initialSyncTimeout is how long the hub may take for its first view before the last-good file is served.
+	// initialSyncTimeout is how long the proxy waits for the initial lists before it serves the
+	// checkpoint.
 	initialSyncTimeout = 500 * time.Millisecond
-	// refusedFrom and refusedUpTo bound the pause before what was refused is tried again: a port may have become free.
+	// Rejected ports are retried with backoff in this range, because they may have become free.
 	refusedFrom = time.Second
 	refusedUpTo = 10 * time.Second
-	// failedFrom and failedUpTo bound the pause after an Apply that failed; a Program that changed meanwhile waits for the former only.
+	// A failed Apply is retried with backoff in this range. A changed Config waits only for the
+	// minimum.
 	failedFrom = 100 * time.Millisecond
 	failedUpTo = 5 * time.Second
 )
@@ -41,7 +43,7 @@ const (
 	sourceHub
 )
 
-// loop is the proxy's one goroutine that builds and applies.
+// loop builds and applies the configuration. It runs in a single goroutine.
 type loop struct {
 	o        Options
 	log      *slog.Logger
@@ -54,10 +56,11 @@ type loop struct {
 	picture *recovery.Store
 	watched *report.Index
 	probes  probes
-	// filing made filed, of the last-good file; nil: there is none, or it is not needed any more.
+	// checkpointBuilder builds checkpointConfig. Each is nil if there is no checkpoint or it is no
+	// longer needed.
 	filing Builder
 	filed  *lb.Program
-	// wanted are the names that are followed.
+	// dnsNames are the target names that are being resolved.
 	wanted map[lb.TenantID][]string
 
 	source source
@@ -65,32 +68,33 @@ type loop struct {
 	syncDeadline time.Time
 	// fenceUnknown blocks the checkpoint while the hub is asked whether this proxy is fenced.
 	fenceUnknown bool
-	// built is what the hub's objects make, while nothing changed since.
+	// built caches the Config for the hub's objects. It is nil after a change.
 	built    *lb.Program
 	versions watch.Versions
-	// changes and since were taken from the Inbox and not yet applied; of each object the last change counts.
+	// changes holds the latest unapplied change of each object. since is when the oldest arrived.
 	changes map[changed]watch.Change
 	since   time.Time
 
-	// base and applied are the Program of the last Apply without and with health.
+	// base and applied are the last applied Config, without and with health results.
 	base    *lb.Program
 	applied *lb.Program
 	state   *report.State
-	// fenced is what kept this proxy from serving in the last turn; unsure: the hub was in doubt then.
+	// fenced is the fence in effect, if any. unverified is true if the hub's identity was unverified
+	// in the last reconcile.
 	fenced *v1alpha1.Fence
 	unsure bool
 
 	healthDirty, observeDirty bool
 	hand
-	// again is when Apply is called again, whatever happens; failures or same refusals in a row make it later.
+	// retryAt is when a failed or partly rejected Apply is retried.
 	again     time.Time
 	failures  int
 	refusals  int
-	failed    *lb.Program // without health, what the last Apply failed with
-	attempted time.Time   // when that was
+	failed    *lb.Program // the Config of the last failed Apply, without health
+	attempted time.Time   // the time of the last failed Apply
 }
 
-// changed names the object of a Change.
+// changeKey identifies the object of a Change.
 type changed struct {
 	resource watch.Resource
 	key      watch.Key
@@ -117,7 +121,7 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role)
 	return l
 }
 
-// program builds, with what is known of the names that it takes.
+// buildConfig builds a Config with the current addresses of the targets' DNS names.
 func (l *loop) program(b Builder) *lb.Program {
 	p := b.Program()
 	if l.o.Names == nil {
@@ -131,7 +135,7 @@ func (l *loop) program(b Builder) *lb.Program {
 	return b.Program()
 }
 
-// renamed takes in that names stand for something else, or can't be looked up.
+// onDNSChange invalidates the Config after a DNS result changes.
 func (l *loop) renamed() {
 	l.built, l.healthDirty = nil, true
 	if l.source != sourceHub && l.filed != nil {
@@ -145,7 +149,7 @@ func (l *loop) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.log.Info("data plane looked at", "missing", drift.Missing, "foreign", drift.Foreign)
+	l.log.Info("inspected existing data plane state", "missing", drift.Missing, "unexpected", drift.Foreign)
 	l.syncDeadline = time.Now().Add(initialSyncTimeout)
 	wake.Signal(l.own.WakeLoop)
 	return nil
@@ -191,12 +195,12 @@ func (l *loop) run(ctx context.Context) error {
 // due returns when the loop reconciles next without an event.
 func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.again) }
 
-// reconcile takes what is pending, and applies it.
+// reconcile applies all pending changes and submits the result to the reporter.
 func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
 		l.source, l.syncDeadline = max(l.source, sourceCheckpoint), time.Time{}
 	}
-	own := l.own.State() // Before what was delivered: a fence that was forgotten with its hub is followed by a new era.
+	own := l.own.State() // Read before the inbox, so that a hub change that cleared the fence is seen too.
 	l.takeIn(own)
 	own.Fence = l.fence(own, !l.picture.InSync())
 	base := l.choose(own)
@@ -268,9 +272,9 @@ func (l *loop) reconcile(ctx context.Context) {
 	l.tell(p)
 }
 
-// fence is what keeps this proxy from serving, whether that was applied or not. A hub that is in doubt lifts no fence. When it has
-// changed, that of the one before it counts until this hub's own Proxy, and all that is to be served, are known: what is shown
-// meanwhile was fenced.
+// effectiveFence returns the fence to enforce. A new fence takes effect immediately. It is lifted
+// only when the hub is verified and its objects are in sync, because the store may otherwise still
+// hold addresses that were reallocated.
 func (l *loop) fence(own watch.SelfState, behind bool) *v1alpha1.Fence {
 	if own.Fence != nil || !behind && own.Known && !l.unsure {
 		l.fenced = own.Fence
@@ -278,7 +282,7 @@ func (l *loop) fence(own watch.SelfState, behind bool) *v1alpha1.Fence {
 	return l.fenced
 }
 
-// takeIn hands what was delivered to the builder.
+// processInbox passes pending watch events through the store to the builder.
 func (l *loop) takeIn(own watch.SelfState) {
 	d := l.inbox.Take()
 	l.unsure = !d.Verified
@@ -289,7 +293,7 @@ func (l *loop) takeIn(own watch.SelfState) {
 	was := l.picture.Frozen()
 	changes := l.picture.Apply(d)
 	if was != nil && l.picture.Frozen() == nil {
-		l.log.Info("what is served is the hub's again", "epoch", l.picture.Epoch())
+		l.log.Info("resynchronized with the hub", "epoch", l.picture.Epoch())
 	}
 	if l.picture.InSync() {
 		l.inbox.Adopt(l.picture.Generation(), l.picture.Epoch(), l.picture.ResyncedEpoch())
@@ -307,11 +311,11 @@ func (l *loop) takeIn(own watch.SelfState) {
 	l.versions = l.picture.Versions(d.Versions)
 	if l.source != sourceHub && d.Complete && own.Known {
 		l.source, l.filing = sourceHub, nil
-		l.log.Info("first view of the hub is complete")
+		l.log.Info("initial sync with the hub completed")
 	}
 }
 
-// note builds from a change.
+// recordChange passes a change to the builder and the report index.
 func (l *loop) note(c watch.Change) {
 	if c.Object != nil {
 		l.builder.Set(c.Object)
@@ -324,13 +328,14 @@ func (l *loop) note(c watch.Change) {
 	l.watched.Apply(c)
 }
 
-// choose returns the Program that should run, without health; nil: nothing is known yet.
+// desiredConfig returns the Config to apply, without health results, or nil if none is available
+// yet.
 func (l *loop) choose(own watch.SelfState) *lb.Program {
 	switch {
-	case own.Fence != nil: // That is known before the first view is complete, and the file must not be served.
+	case own.Fence != nil: // A fence overrides the checkpoint, even before the initial sync.
 		if l.state == nil || l.state.Fence == nil {
 			if !own.Leaving {
-				l.log.Error("proxy is fenced and serves nothing", "by", own.Fence.By, "reason", own.Fence.Reason)
+				l.log.Error("proxy is fenced (spec.fenced is set) and serves no traffic", "by", own.Fence.By, "reason", own.Fence.Reason)
 			}
 			l.filed = nil
 			return &lb.Program{}
@@ -340,11 +345,11 @@ func (l *loop) choose(own watch.SelfState) *lb.Program {
 		switch {
 		case l.base == l.filed:
 		case l.role == hotStarted:
-			l.log.Info("serving what the process before this one serves")
+			l.log.Info("serving the previous process's configuration")
 		case l.inbox.Frozen() != nil:
-			l.log.Warn("hub is not the one that is served; serving what the last-good file says")
+			l.log.Warn("hub was restored or replaced; serving the configuration from the checkpoint")
 		default:
-			l.log.Warn("hub is away; serving what the last-good file says")
+			l.log.Warn("hub is unreachable; serving the configuration from the checkpoint")
 		}
 		return l.filed
 	case l.source != sourceHub:
@@ -358,7 +363,8 @@ func (l *loop) choose(own watch.SelfState) *lb.Program {
 	return l.built
 }
 
-// mayApply says no while Apply fails: until its pause is over, which a changed Program shortens.
+// mayApply returns false during the backoff after a failed Apply. A changed Config shortens the
+// backoff.
 func (l *loop) mayApply(base *lb.Program) bool {
 	if l.failures == 0 {
 		return true
@@ -374,7 +380,7 @@ func (l *loop) retryDelay(initial, limit time.Duration, retries int) time.Durati
 	return l.o.env.Jitter(backoff.Exponential(initial, limit, retries), 0.75, 1)
 }
 
-// apply hands next to the data plane; false: it failed and will be tried again.
+// apply passes next to the data plane. On failure, it schedules a retry and returns false.
 func (l *loop) apply(ctx context.Context, next *lb.Program, changes lb.Changes, state *report.State) bool {
 	began := time.Now()
 	outcome, err := l.o.Dataplane.Apply(ctx, next, changes)
@@ -385,7 +391,7 @@ func (l *loop) apply(ctx context.Context, next *lb.Program, changes lb.Changes, 
 		}
 		l.again = time.Now().Add(l.retryDelay(failedFrom, failedUpTo, l.failures))
 		l.failures++
-		l.log.Error("program can't be applied", "err", err, "failures", l.failures)
+		l.log.Error("failed to apply configuration", "err", err, "failures", l.failures)
 		if l.state != nil {
 			failed := *l.state
 			failed.ApplyError = err
@@ -400,7 +406,7 @@ func (l *loop) apply(ctx context.Context, next *lb.Program, changes lb.Changes, 
 		l.again, l.refusals = time.Time{}, 0
 	case l.state == nil || !slices.Equal(l.state.Refused, outcome.Refused):
 		l.again, l.refusals = now.Add(l.retryDelay(refusedFrom, refusedUpTo, 0)), 0
-	case !now.Before(l.again): // it was tried for that
+	case !now.Before(l.again): // The scheduled retry was rejected again.
 		l.refusals++
 		l.again = now.Add(l.retryDelay(refusedFrom, refusedUpTo, l.refusals))
 	}
@@ -409,10 +415,10 @@ func (l *loop) apply(ctx context.Context, next *lb.Program, changes lb.Changes, 
 	}
 	if l.state == nil || !slices.Equal(l.state.Refused, outcome.Refused) {
 		for _, p := range outcome.Refused {
-			l.log.Warn("port is refused", "tenant", p.Object.Namespace, "loadbalancer", p.Object.Name, "port", p.Object.Port, "reason", p.Reason, "message", p.Message)
+			l.log.Warn("data plane rejected a port", "tenant", p.Object.Namespace, "loadbalancer", p.Object.Name, "port", p.Object.Port, "reason", p.Reason, "message", p.Message)
 		}
 	}
 	state.Refused = outcome.Refused
-	l.log.Debug("program applied", "how", outcome.How, "because", outcome.Because, "listeners", len(next.Listeners), "took", time.Since(began))
+	l.log.Debug("applied configuration", "result", outcome.How, "reason", outcome.Because, "listeners", len(next.Listeners), "duration", time.Since(began))
 	return true
 }

@@ -38,7 +38,7 @@ func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
 			}
 		}
 		if w.proxy.Ready() || w.status().Phase != v1alpha1.ProxyStarting {
-			t.Errorf("ready %v, phase %q before the first view", w.proxy.Ready(), w.status().Phase)
+			t.Errorf("ready = %v, phase = %q before the initial sync; want false, Starting", w.proxy.Ready(), w.status().Phase)
 		}
 		w.proxy.inbox.Replace(watch.Tenants, nil, w.next())
 		settle(time.Millisecond)
@@ -79,7 +79,7 @@ func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
 		settle(25 * time.Millisecond)
 		w.serves("192.0.2.1:80/TCP")
 
-		// A hundred while one Apply runs are one Apply more.
+		// Changes that arrive during an Apply are batched into the next one.
 		for i := range 100 {
 			l, a := proxytest.LoadBalancer("shop", fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
 			w.set(l)
@@ -91,10 +91,10 @@ func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
 		settle(25 * time.Millisecond)
 		got, applies := w.dp.served()
 		if len(got) != 101 {
-			t.Errorf("%d sockets served, wanted 101", len(got))
+			t.Errorf("%d sockets served, want 101", len(got))
 		}
 		if n := applies - before; n > 4 {
-			t.Errorf("%d applies for 101 LoadBalancers, wanted at most 4", n)
+			t.Errorf("%d applies for 101 LoadBalancers, want at most 4", n)
 		}
 	})
 }
@@ -118,11 +118,11 @@ func TestStatusWritesOfOthersCostNothing(t *testing.T) {
 		last := fmt.Sprint(w.version)
 		settle(20 * time.Second)
 		if _, now := w.dp.served(); now != applies || w.statuses() != statuses {
-			t.Errorf("%d applies and %d writes of status for nothing", now-applies, w.statuses()-statuses)
+			t.Errorf("got %d applies and %d status writes, want none", now-applies, w.statuses()-statuses)
 		}
 		lease := w.hub.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}]
 		if got := lease.Annotations[v1alpha1.AnnotationAppliedResourceVersions]; !strings.Contains(got, last) {
-			t.Errorf("lease says %s, wanted the bookmark's version %s in it", got, last)
+			t.Errorf("Lease versions = %s, want them to include the bookmark %s", got, last)
 		}
 	})
 }
@@ -157,21 +157,21 @@ func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
 		settle(5 * time.Second)
 		st := w.status()
 		if !maps.Equal(st.AppliedResourceVersions, through) {
-			t.Errorf("through moved to %+v though nothing was applied", st.AppliedResourceVersions)
+			t.Errorf("applied versions advanced to %+v although Apply failed", st.AppliedResourceVersions)
 		}
 		if c := st.Conditions[0]; c.Status != metav1.ConditionFalse || c.Reason != report.ReasonApplyFailed {
 			t.Errorf("condition %+v", c)
 		}
 		w.dp.fail(0)
-		settle(10 * time.Second) // twice the longest wait between two tries
+		settle(10 * time.Second) // twice the maximum backoff
 		w.serves("192.0.2.1:80/TCP")
 		if st := w.status(); maps.Equal(st.AppliedResourceVersions, through) || st.Conditions[0].Status != metav1.ConditionTrue {
-			t.Errorf("status after it works again: %+v", st)
+			t.Errorf("unexpected status after recovery: %+v", st)
 		}
 	})
 }
 
-// With one in ten calls failing on each side, the end is the same.
+// The proxy converges even if 10% of the hub and data plane calls fail.
 func TestUnreliableHubAndDataplane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, t.TempDir())
@@ -196,7 +196,7 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 		settle(10 * time.Second)
 		w.serves(want...)
 		if st := w.status(); int(st.Frontends) != len(want) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
-			t.Errorf("status %+v, wanted %d frontends", st, len(want))
+			t.Errorf("status %+v, want %d frontends", st, len(want))
 		}
 		gone := 0
 		for i := range 7 {
@@ -205,7 +205,7 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 			}
 		}
 		if gone != 17 {
-			t.Errorf("%d addresses are reported gone, wanted 17", gone)
+			t.Errorf("%d addresses are reported gone, want 17", gone)
 		}
 	})
 }
@@ -255,7 +255,7 @@ func TestProbesAreThoseOfMembersThatMayGetConnections(t *testing.T) {
 			got = append(got, p.Address)
 		}
 		if !slices.Equal(got, []netip.Addr{netip.MustParseAddr("10.0.0.1")}) {
-			t.Errorf("probes %v, wanted one of 10.0.0.1, shared by two pools", w.checker.probes)
+			t.Errorf("probes %v, want one of 10.0.0.1, shared by two pools", w.checker.probes)
 		}
 	})
 }
@@ -286,7 +286,7 @@ func TestARefusedPortIsTriedAgain(t *testing.T) {
 		_, applies := w.dp.served()
 		settle(30 * time.Second)
 		if _, now := w.dp.served(); now != applies {
-			t.Errorf("%d applies at rest", now-applies)
+			t.Errorf("got %d applies while idle, want 0", now-applies)
 		}
 	})
 }

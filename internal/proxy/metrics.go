@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics of the loop and the reporter.
+// Metrics holds the metrics of the loop and the reporter.
 type Metrics struct {
 	events    *prometheus.CounterVec
 	applies   *prometheus.CounterVec
@@ -21,7 +21,7 @@ type Metrics struct {
 	reporter  *report.Metrics
 }
 
-// NewMetrics registers the metrics with r, once a process.
+// NewMetrics creates the metrics and registers them with r.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	short := prometheus.ExponentialBuckets(0.00005, 2, 18) // 50 µs to 6.5 s
 	histogram := func(name, help string) prometheus.Histogram {
@@ -30,18 +30,18 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_events_total",
-			Help: "Events of the hub by resource and kind: set, same (nothing that is built from differs), delete, list, bookmark.",
+			Help: "Number of watch events from the hub, by resource and kind: set, same (no effect on the configuration), delete, list, bookmark.",
 		}, []string{"resource", "kind"}),
 		applies: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_applies_total",
-			Help: "Programs handed to the data plane, by result: none, hot, reload, error.",
+			Help: "Number of configuration updates sent to the data plane, by result: none, hot, reload, error.",
 		}, []string{"result"}),
-		applyTime: histogram("fairlead_proxy_apply_duration_seconds", "Time that the data plane took for a Program."),
-		buildTime: histogram("fairlead_proxy_build_duration_seconds", "Time to build a Program from what changed."),
-		lagTime:   histogram("fairlead_proxy_event_to_applied_seconds", "Time from an event's arrival to the return of the Apply that has it."),
+		applyTime: histogram("fairlead_proxy_apply_duration_seconds", "Time taken by the data plane to apply a configuration."),
+		buildTime: histogram("fairlead_proxy_build_duration_seconds", "Time taken to translate changed objects into a configuration."),
+		lagTime:   histogram("fairlead_proxy_event_to_applied_seconds", "Time from receiving a watch event until the data plane has applied it."),
 		size: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_proxy_program_size",
-			Help: "What the applied Program holds, by kind: tenants, listeners, frontends, pools, groups, members, probes.",
+			Help: "Number of objects in the applied configuration, by kind: tenants, listeners, frontends, pools, groups, members, probes.",
 		}, []string{"kind"}),
 		reporter: report.NewMetrics(r, short),
 	}

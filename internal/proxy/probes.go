@@ -6,8 +6,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// probes keeps the distinct probes that a Program asks for: each pool's check
-// of each member that may get connections. Tenants in which nothing changed are not looked at.
+// probeTracker computes the probes that a Config needs: one for each health check and non-draining
+// target. It caches the probes of unchanged tenants.
 type probes struct {
 	tenants map[lb.TenantID]tenantProbes
 }
@@ -17,8 +17,8 @@ type tenantProbes struct {
 	probes   map[lb.Probe]struct{}
 }
 
-// update returns the probes of a Program by tenant, how many there are, each counted once, and whether they may differ from the
-// ones before; if not, nothing else.
+// update returns the probes by tenant and the number of distinct probes. If nothing changed since
+// the last call, it returns zero values.
 func (p *probes) update(program *lb.Program) (all map[lb.TenantID]map[lb.Probe]struct{}, distinct int, changed bool) {
 	if p.tenants == nil {
 		p.tenants, changed = map[lb.TenantID]tenantProbes{}, true

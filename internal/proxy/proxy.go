@@ -22,78 +22,81 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Builder turns objects into a Program, step by step. One goroutine uses it. (*build.Builder)
+// Builder translates objects into a Config incrementally. It is not safe for concurrent use.
+// *translate.Builder implements it.
 type Builder interface {
-	// Set takes an object that is new or different. It is not changed by anybody afterwards.
+	// Set adds or updates an object, which must not be modified afterwards.
 	Set(metav1.Object)
-	// Delete forgets an object; its type, namespace and name are all that is looked at.
+	// Delete removes the object with the same type, namespace and name.
 	Delete(metav1.Object)
-	// SetLastGood takes what is served now.
+	// SetLastGood records the Config that is currently applied.
 	SetLastGood(*lb.Program)
-	// Program is built from everything that was set; its Health is nil. Same pointer: nothing changed.
+	// Config returns the configuration without health results. It returns the same pointer if nothing
+	// changed.
 	Program() *lb.Program
-	// Names are the names of targets that Program needs the addresses of, by tenant; never changed afterwards.
+	// Names returns the DNS names of targets, by tenant. The result is immutable.
 	Names() map[lb.TenantID][]string
-	// SetNames takes what names stand for; what is missing stands for nothing that is known.
+	// SetNames sets the addresses of DNS names. Missing names are unresolved.
 	SetNames(map[string][]netip.Addr)
 }
 
-// Names follows names of targets. (*resolve.Resolver)
+// Resolver resolves the DNS names of targets in the background. *resolve.Resolver implements it.
 type Names interface {
-	// SetNames says which names to follow, for whom.
+	// SetNames replaces the names to resolve, by tenant.
 	SetNames(map[lb.TenantID][]string)
-	// Addresses is an immutable snapshot of what they stand for.
+	// Addresses returns an immutable snapshot of the resolved addresses.
 	Addresses() map[string][]netip.Addr
-	// Changed receives a value when Addresses or Err has something new to say.
+	// Changed is signaled when the result of Addresses or Err changes.
 	Changed() <-chan struct{}
-	// Err is why the last lookup of a name failed, or why there is none; nil if it didn't.
+	// Err returns the reason that the last lookup of name failed or was skipped, or nil.
 	Err(name string) error
 }
 
-// Checker asks members whether they can take connections.
+// Checker runs health checks against targets.
 type Checker interface {
-	// SetProbes says what to check from now on, for whom. The maps are not changed afterwards.
+	// SetProbes replaces the probes to run, by tenant. The maps must not be modified afterwards.
 	SetProbes(map[lb.TenantID]map[lb.Probe]struct{})
-	// Verdicts is an immutable snapshot.
+	// Statuses returns an immutable snapshot of the results.
 	Verdicts() lb.Health
-	// Changed receives a value when Verdicts has something new to say.
+	// Changed is signaled when the result of Statuses changes.
 	Changed() <-chan struct{}
 }
 
-// Options of a Proxy. All but Zone, Addresses, Probe, Names, StateDir and Explain are needed.
+// Options configures a Proxy. Zone, Addresses, Probe, Names, StateDir, Explain and the callbacks
+// are optional.
 type Options struct {
 	// Name of the Proxy object, unique among all proxies of the hub.
 	Name string
-	// Pool: proxies of one pool serve the same addresses.
+	// Pool is the proxy pool. All proxies in a pool serve the same addresses.
 	Pool string
 	Zone string
-	// Addresses are this host's own, as others reach them.
+	// Addresses are the addresses at which clients reach this host.
 	Addresses []netip.Addr
-	// Version of this build, for people.
+	// Version is the build version that is shown in the Proxy status.
 	Version string
 
 	Hub    watch.Hub
 	Source watch.Source
-	// NewBuilder makes an empty Builder for Pool and Dataplane.
+	// NewBuilder returns an empty Builder for Pool and Dataplane.
 	NewBuilder func() Builder
 	Dataplane  dataplane.Dataplane
 	Checker    Checker
 	// Probe runs one check immediately. If it is nil, traffic failures are not diagnosed.
 	Probe func(lb.Probe) error
-	// Names; nil: targets that have a name alone get no traffic.
+	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
 	Names Names
-	// Explain says why a probe fails, in words for people; "" where it doesn't know.
+	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.
 	Explain func(lb.Probe) string
 
-	// StateDir holds the last-good file, and the socket through which the next process of this name takes over; empty: neither is kept.
+	// StateDir holds the checkpoint and the hot restart socket. If it is empty, both are disabled.
 	StateDir string
-	// ShutdownTimeout is how long connections may run on after the listeners are closed, where no successor has them.
+	// ShutdownTimeout is how long connections may drain when the process stops.
 	ShutdownTimeout time.Duration
-	// HandoverTimeout is how long connections may run on after a successor took over; 0: until they end.
+	// HandoverTimeout is how long connections may drain after a hot restart. Zero means no limit.
 	HandoverTimeout time.Duration
-	// Alone is called once no other process of this name says anything any more; HandedOver before this one's
-	// successor hears that it is alone: for what one of both can do only. Either may be nil.
-	// Neither is waited for long: what is served doesn't depend on them.
+	// OnActive is called once this is the proxy's only active process. OnReplaced is called during a
+	// hot restart, before the new process's OnActive. Use them for resources that only one process
+	// can hold. Either may be nil, and both should return quickly.
 	Alone      func()
 	HandedOver func()
 
@@ -123,17 +126,17 @@ type Proxy struct {
 	verifier *recovery.Verifier
 	process  *hotrestart.Process
 	ready    atomic.Bool
-	// leave are those who come while this process ends.
+	// shutdownListener accepts new processes that start while this one shuts down.
 	leave *hotrestart.Listener
-	// before is the process that this one took over from; goodbye, that this proxy leaves; heir, the next process;
-	// cut, that it leaves.
+	// oldProcess is the process that this one replaced, and newProcess is the connection to its own
+	// replacement. skipDrain is set when the replacement forwards a decommission request.
 	before  *hotrestart.OldProcess
 	heir    *wire.Conn
 	goodbye *goodbye
 	cut     atomic.Bool
 }
 
-// New returns a Proxy under a fresh boot.
+// New returns a Proxy with a random instance ID.
 func New(o Options) *Proxy {
 	return newProxy(o, Environment{InstanceID: newBoot(), Disk: checkpoint.OS{}, Jitter: backoff.Jitter, Go: func(f func()) { go f() }})
 }
@@ -180,25 +183,25 @@ func newBoot() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Boot is this start's name.
+// InstanceID returns the ID of this process, which differs on every start.
 func (p *Proxy) Boot() string { return p.boot }
 
-// Ready says that a first Program was applied.
+// Ready reports whether a Config has been applied.
 func (p *Proxy) Ready() bool { return p.ready.Load() }
 
-// readFindings returns what the process before this one found Unhealthy; nil where that isn't known.
+// readSavedHealth returns the probes that were failing in the previous process, if known.
 func (p *Proxy) readFindings() []lb.Probe {
 	if p.o.StateDir == "" {
 		return nil
 	}
 	found, err := checkpoint.ReadHealth(p.o.env.Disk, p.o.StateDir, p.o.Name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		p.o.Logger.Warn("what checks found before can't be used", "err", err)
+		p.o.Logger.Warn("ignoring unreadable saved health check results", "err", err)
 	}
 	return found
 }
 
-// readLastGood returns nil where there is no file of this proxy and pool.
+// readCheckpoint returns nil unless there is a valid checkpoint for this proxy and pool.
 func (p *Proxy) readLastGood() *checkpoint.Checkpoint {
 	if p.o.StateDir == "" {
 		return nil
@@ -208,10 +211,10 @@ func (p *Proxy) readLastGood() *checkpoint.Checkpoint {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		p.o.Logger.Error("last-good file can't be used", "err", err)
+		p.o.Logger.Error("ignoring unreadable checkpoint", "err", err)
 		return nil
 	case g.Proxy != p.o.Name || g.Pool != p.o.Pool:
-		p.o.Logger.Warn("last-good file is of another proxy or pool", "proxy", g.Proxy, "pool", g.Pool)
+		p.o.Logger.Warn("ignoring checkpoint that belongs to another proxy or pool", "proxy", g.Proxy, "pool", g.Pool)
 		return nil
 	}
 	return g

@@ -18,12 +18,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A host's own address may lie in a range too. What is served there for others, by another grant, holds up no release.
+// A host's IP can also be allocated from a range. Host port listeners on that IP must not block its
+// release.
 func TestAnAddressIsReleasedThoughOthersAreServedThere(t *testing.T) {
 	own := netip.MustParseAddr("192.0.2.20")
 	for name, ports := range map[string][]int32{
-		"at another port": {80},
-		"at the same one": {80, 20001}, // The other LoadBalancer has it from now on.
+		"different port": {80},
+		"same port":      {80, 20001}, // The other LoadBalancer takes over port 20001.
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -56,7 +57,7 @@ func TestAnAddressIsReleasedThoughOthersAreServedThere(t *testing.T) {
 	}
 }
 
-// More than fits is released bit by bit, and nothing else of the namespace waits for it.
+// Releases beyond MaxEntries are reported in batches, without marking the report as truncated.
 func TestMoreReleasesThanFitProveOneAfterTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -79,7 +80,7 @@ func TestMoreReleasesThanFitProveOneAfterTheOther(t *testing.T) {
 		for len(freed) < len(all)-1 {
 			r := w.report("shop")
 			if r == nil || r.Truncated || len(r.Addresses) > report.MaxEntries {
-				t.Fatalf("%d are free, and no whole report of others is there", len(freed))
+				t.Fatalf("report is missing, truncated or too long after %d releases", len(freed))
 			}
 			before := len(freed)
 			for _, e := range r.Addresses {
@@ -90,10 +91,10 @@ func TestMoreReleasesThanFitProveOneAfterTheOther(t *testing.T) {
 				}
 			}
 			if before == 0 && !freed["192.0.2.7.tcp.2198"] {
-				t.Error("what is released longest is not among the first")
+				t.Error("the oldest release is not in the first batch")
 			}
 			if len(freed) == before {
-				t.Fatalf("%d are free, and none of the others is told gone", before)
+				t.Fatalf("no more addresses are reported Gone after %d releases", before)
 			}
 			settle(10 * time.Second)
 		}

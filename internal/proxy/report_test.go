@@ -44,7 +44,7 @@ func states(r *v1alpha1.ProxyReport) (out []string) {
 func (w *world) reports(namespace string, want ...string) {
 	w.t.Helper()
 	if got := states(w.report(namespace)); !slices.Equal(got, want) {
-		w.t.Errorf("report of %s: %q, wanted %q", namespace, got, want)
+		w.t.Errorf("report of %s: %q, want %q", namespace, got, want)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestDrainingMembersAreReportedUntilTheyAreNoTargetsAnyMore(t *testing.T) {
 			t.Errorf("status %+v does not cover the report", st)
 		}
 
-		// Counts are written every five seconds at most, Gone at once.
+		// Connection counts are written at most every five seconds, but Gone is written immediately.
 		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{"shop": {memberKey(2): 3}}})
 		settle(time.Second)
 		w.reports("shop", "n2 Draining 4")
@@ -98,14 +98,14 @@ func TestDrainingMembersAreReportedUntilTheyAreNoTargetsAnyMore(t *testing.T) {
 		settle(time.Minute)
 		w.reports("shop", "n2 Gone 0")
 
-		// Emptied in a write that has a version, deleted later.
+		// The report is first emptied by an update, which has a resource version, and deleted later.
 		said := w.status().Reports
 		tg.Spec.Targets, tg.Generation = tg.Spec.Targets[:1], 3
 		w.set(tg)
 		settle(100 * time.Millisecond)
 		w.reports("shop")
 		if st := w.status(); !watch.Newer(st.Reports, said) {
-			t.Errorf("reports %s after the proof was taken back, %s before", st.Reports, said)
+			t.Errorf("reportResourceVersion = %s after clearing Gone, want newer than %s", st.Reports, said)
 		}
 		settle(15 * time.Second)
 		if r := w.report("shop"); r != nil {
@@ -144,7 +144,7 @@ func TestReleasingAddressIsGoneWhenItsLastConnectionEnded(t *testing.T) {
 		settle(100 * time.Millisecond)
 		w.reports("shop", "192.0.2.1 Gone 0")
 		if st := w.status(); st.AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
-			t.Errorf("through addresses %s, wanted %d", st.AppliedResourceVersions[ack.Addresses], w.version)
+			t.Errorf("applied Address version = %s, want %d", st.AppliedResourceVersions[ack.Addresses], w.version)
 		}
 	})
 }
@@ -165,7 +165,7 @@ func TestHealthIsReportedOnceItIsWorthAWord(t *testing.T) {
 		w.checker.find(lb.Healthy)
 		settle(2 * time.Second)
 		if r := w.report("shop"); r != nil {
-			t.Errorf("report %+v of a healthy member", r)
+			t.Errorf("report = %+v for a healthy target, want none", r)
 		}
 	})
 }
@@ -183,9 +183,9 @@ func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
 		w.hub.onReport = func() {
 			g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1")
 			if err != nil {
-				t.Errorf("file when the report is written: %v", err)
+				t.Errorf("reading checkpoint during the report write: %v", err)
 			} else if len(g.Objects[watch.LoadBalancers]) != 0 {
-				t.Error("the file would bring back what is reported gone")
+				t.Error("the checkpoint still contains the LoadBalancer whose address is reported Gone")
 			}
 		}
 		w.hub.mu.Unlock()
@@ -195,7 +195,7 @@ func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
 		settle(time.Second)
 		got := w.journal.take()
 		if want := []string{"apply", "report shop", "status " + w.status().AppliedResourceVersions[ack.LoadBalancers]}; !slices.Equal(got, want) {
-			t.Errorf("order %q, wanted %q", got, want)
+			t.Errorf("order %q, want %q", got, want)
 		}
 	})
 }
@@ -212,7 +212,7 @@ func TestOneNamespaceThatTakesNoReportHoldsUpNobody(t *testing.T) {
 		settle(time.Second)
 		w.reports("good", "n1 Gone 0")
 		if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] == "" {
-			t.Errorf("status %+v, wanted [bad] held", st)
+			t.Errorf("status = %+v, want namespace bad unconfirmed", st)
 		}
 		w.hub.mu.Lock()
 		delete(w.hub.forbid, "bad")
@@ -220,7 +220,7 @@ func TestOneNamespaceThatTakesNoReportHoldsUpNobody(t *testing.T) {
 		settle(time.Minute)
 		w.reports("bad", "n1 Gone 0")
 		if st := w.status(); len(st.Held) != 0 {
-			t.Errorf("held %v after it could be written", st.Held)
+			t.Errorf("unconfirmed namespaces = %v after recovery, want none", st.Held)
 		}
 	})
 }
@@ -237,11 +237,11 @@ func TestANewBootDeletesReportsOfOlderOnes(t *testing.T) {
 		w.list(proxytest.Class(), proxytest.TargetGroup("both", node(1, v1alpha1.TargetDraining)))
 		settle(time.Second)
 		if r := w.report("old"); r != nil {
-			t.Errorf("report of an older boot is still there: %+v", r)
+			t.Errorf("the previous instance's report was not deleted: %+v", r)
 		}
 		w.reports("both", "n1 Gone 0")
 		if r := w.report("both"); r.Boot != w.proxy.Boot() {
-			t.Errorf("boot %s in the report, wanted %s", r.Boot, w.proxy.Boot())
+			t.Errorf("report instance ID = %s, want %s", r.Boot, w.proxy.Boot())
 		}
 		w.hub.mu.Lock()
 		defer w.hub.mu.Unlock()
@@ -251,7 +251,7 @@ func TestANewBootDeletesReportsOfOlderOnes(t *testing.T) {
 	})
 }
 
-// A LoadBalancer's own checks say nothing of its targets as such, so they hide none that their TargetGroup's own check finds ill.
+// Merging a LoadBalancer's many failing checks must not hide the result of the TargetGroup's check.
 func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -268,7 +268,7 @@ func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 		tg.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 10250}
 		checks := func(want ...string) {
 			t.Helper()
-			settle(report.UncheckedGracePeriod + 5*time.Second) // They count as unchecked by then.
+			settle(report.UncheckedGracePeriod + 5*time.Second) // Wait until the targets are reported as unchecked.
 			var got []string
 			if r := w.report("shop"); r != nil {
 				for _, m := range r.Members {
@@ -276,7 +276,7 @@ func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 				}
 			}
 			if !slices.Equal(got, want) {
-				t.Errorf("%q are told, wanted %q", got, want)
+				t.Errorf("reported checks = %q, want %q", got, want)
 			}
 		}
 		w.list(proxytest.Class(), tg, l, a, other, otherAt)
@@ -301,17 +301,17 @@ func TestANamespaceIsHeldNoLongerThanItHasSomethingToSay(t *testing.T) {
 		w.list(proxytest.Class(), tg)
 		settle(2 * time.Second)
 		if held := w.status().Held; !slices.Equal(held, []string{"shop"}) {
-			t.Fatalf("held %v, wanted shop", held)
+			t.Fatalf("unconfirmed namespaces = %v, want [shop]", held)
 		}
 		w.delete(tg)
 		settle(2 * time.Minute)
 		if held := w.status().Held; len(held) > 0 {
-			t.Errorf("held %v, with nothing to report there", held)
+			t.Errorf("unconfirmed namespaces = %v, want none", held)
 		}
 	})
 }
 
-// An IPv4 address in IPv6's dress is the same address: with open connections it is not gone.
+// An IPv4-mapped IPv6 address must match the connections to the plain IPv4 address.
 func TestAMappedAddressIsNotGoneWhileItsConnectionsAreOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -324,7 +324,7 @@ func TestAMappedAddressIsNotGoneWhileItsConnectionsAreOpen(t *testing.T) {
 		settle(time.Second)
 		w.reports("shop", "n1 Draining 4")
 		if m := w.report("shop").Members; len(m) != 1 || m[0].Address != "10.0.0.1" {
-			t.Errorf("members %+v", m)
+			t.Errorf("targets = %+v, want only 10.0.0.1", m)
 		}
 	})
 }

@@ -22,22 +22,22 @@ const (
 	replaced
 )
 
-// hand is what a loop needs to take over, and to hand over.
+// restartState is the part of the loop's state that hot restarts use.
 type hand struct {
 	// first is closed after the first Apply.
 	first chan struct{}
-	// calls are made between two turns.
+	// calls carries functions that the loop runs between reconciles.
 	calls chan func()
 	role  role
-	// before are the predecessor's findings, carried those of checks that others took the place of, until this process has
-	// its own.
+	// inheritedHealth comes from the previous process, and presumedHealth from presumedUnhealthy.
+	// Both apply only to probes that have no result yet.
 	before, carried lb.Health
 	beforeUntil     time.Time
 }
 
 func newHand() hand { return hand{first: make(chan struct{}), calls: make(chan func())} }
 
-// do runs f between two turns, and returns after it; false: ctx or the loop ended before.
+// do runs f in the loop's goroutine and waits for it. It returns false if ctx is done first.
 func (l *loop) do(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	select {
@@ -49,8 +49,8 @@ func (l *loop) do(ctx context.Context, f func()) bool {
 	}
 }
 
-// hold has the loop stand still between two turns until release is called or
-// ctx ends. Meanwhile its fields are the caller's. false: ctx ended before.
+// pause blocks the loop until release is called or ctx is done. The caller may access the loop's
+// fields in the meantime. ok is false if ctx is done before the loop pauses.
 func (l *loop) hold(ctx context.Context) (release func(), ok bool) {
 	held, released := make(chan struct{}), make(chan struct{})
 	select {
@@ -68,13 +68,13 @@ func (l *loop) hold(ctx context.Context) (release func(), ok bool) {
 	}
 }
 
-// follow has the loop, while it is held, care from now on for what is open only.
+// markReplaced stops health checks and reporting after a hot restart. The loop must be paused.
 func (l *loop) follow() {
 	l.role = replaced
 	l.o.Checker.SetProbes(nil)
 }
 
-// tell hands p to the reporter, while there is one.
+// submit passes p to the reporter, unless this process has been replaced.
 func (l *loop) tell(p report.Update) {
 	if l.role != replaced {
 		l.reporter.Submit(p)

@@ -29,8 +29,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// site is a LoadBalancer with a TCP and a UDP port, its one target, and the
-// processes that serve it one after the other. Sockets, files and locks are real.
+// hostFixture runs successive proxy processes with real sockets, files and locks. They serve one
+// LoadBalancer with a TCP port, a UDP port and one target.
 type site struct {
 	t       *testing.T
 	hub     *fakeHub
@@ -64,7 +64,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// serveHollow answers as a hollow node does.
+// serveHTTP starts a backend for the traffic generator and returns its port.
 func serveHollow(t *testing.T, at netip.Addr) uint16 {
 	t.Helper()
 	ln, err := net.Listen("tcp", netip.AddrPortFrom(at, 0).String())
@@ -95,7 +95,7 @@ func serveHollow(t *testing.T, at netip.Addr) uint16 {
 	return ln.Addr().(*net.TCPAddr).AddrPort().Port()
 }
 
-// serveEcho sends datagrams back, with the address that it saw before them.
+// serveEcho replies to each datagram with the sender's address.
 func serveEcho(t *testing.T, at netip.Addr) uint16 {
 	t.Helper()
 	c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(at, 0)))
@@ -143,7 +143,7 @@ func (s *site) start(change func(*Options)) *process {
 	return p
 }
 
-// startBlind starts a process that is told nothing by the hub.
+// startUnsynced starts a process without delivering the initial lists.
 func (s *site) startBlind(change func(*Options)) *process {
 	s.t.Helper()
 	dp := builtin.New(builtin.Options{BindAs: []builtin.Translation{{From: netip.MustParsePrefix("192.0.2.0/24"), To: netip.MustParsePrefix("127.84.0.0/24")}}})
@@ -172,7 +172,7 @@ func (s *site) startBlind(change func(*Options)) *process {
 	return p
 }
 
-// watch has a process hear of its own objects, as they are and will be.
+// watch subscribes a process to its Proxy and ProxyReports, and delivers the current Proxy.
 func (h *fakeHub) watch(own *watch.Self) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -189,7 +189,7 @@ func (h *fakeHub) watch(own *watch.Self) {
 	}
 }
 
-// list is what a process's watches deliver.
+// list delivers the initial lists to p.
 func (s *site) list(p *process, version int) {
 	by := map[watch.Resource][]watch.Object{}
 	for _, o := range s.objects {
@@ -214,12 +214,12 @@ func (s *site) until(what string, ok func() bool) {
 	defer tick.Stop()
 	for deadline := time.Now().Add(20 * time.Second); !ok(); <-tick.C {
 		if time.Now().After(deadline) {
-			s.t.Fatalf("waited in vain: %s", what)
+			s.t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// writes waits until that process is the one that the hub hears.
+// waitActive waits until the Proxy status has p's instance ID and phase Serving.
 func (s *site) writes(p *process) {
 	s.t.Helper()
 	s.until("the process to report", func() bool {
@@ -237,7 +237,7 @@ func (s *site) answers() error {
 	return err
 }
 
-// asker is one UDP client that goes on asking; seen are the addresses that the target saw it at.
+// udpClient sends requests continuously. seen counts the source addresses that the target observed.
 type asker struct {
 	asked, lost atomic.Int64
 	seen        atomic.Int64
@@ -282,7 +282,7 @@ func (a *asker) end() { close(a.stop); <-a.done }
 
 const requestRate, heldConnections = 150, 10
 
-// under measures what clients notice of an event.
+// underLoad runs event while generating traffic, and returns the clients' results.
 func (s *site) under(event func()) traffic.Report {
 	s.t.Helper()
 	g := traffic.NewGenerator()
@@ -298,7 +298,7 @@ func (s *site) under(event func()) traffic.Report {
 func TestProcessesFollowEachOtherUnnoticed(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	a := s.ask()
 	report := s.under(func() {
@@ -306,7 +306,7 @@ func TestProcessesFollowEachOtherUnnoticed(t *testing.T) {
 			next := s.start(nil)
 			s.writes(next)
 			if err := ended(p); err != nil && !errors.Is(err, errRuns) {
-				t.Errorf("the one before: %v", err)
+				t.Errorf("old process failed: %v", err)
 			}
 			p = next
 		}
@@ -321,7 +321,7 @@ func TestProcessesFollowEachOtherUnnoticed(t *testing.T) {
 	t.Logf("%s; %d datagrams", report.String(), a.asked.Load())
 }
 
-var errRuns = errors.New("it still runs")
+var errRuns = errors.New("process is still running")
 
 func ended(p *process) error {
 	select {
@@ -332,11 +332,12 @@ func ended(p *process) error {
 	}
 }
 
-// TestARestartWithoutHandOverIsNoticed is what the test above would see if nothing were handed over.
+// This is the control for TestHotRestartLosesNoTraffic. It shows that the load generator detects an
+// outage.
 func TestARestartWithoutHandOverIsNoticed(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	report := s.under(func() {
 		p.stop()
@@ -352,7 +353,7 @@ func TestARestartWithoutHandOverIsNoticed(t *testing.T) {
 func TestThePredecessorStaysAsLongAsItsConnections(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	held, err := net.Dial("tcp", s.tcp.String())
 	if err != nil {
@@ -363,7 +364,7 @@ func TestThePredecessorStaysAsLongAsItsConnections(t *testing.T) {
 	next := s.start(nil)
 	s.writes(next)
 
-	// Its target begins to drain: both processes hear of it. The hub hears of what is open in the first.
+	// Drain the target. The new process must report the old process's connection.
 	tg := s.objects[3].(*v1alpha1.TargetGroup)
 	tg.Spec.Targets[0].State = v1alpha1.TargetDraining
 	tg.Generation++
@@ -384,19 +385,19 @@ func TestThePredecessorStaysAsLongAsItsConnections(t *testing.T) {
 	}
 	s.until("the report", func() bool { return member().State != "" })
 	if m := member(); m.State != v1alpha1.ReportedDraining {
-		t.Errorf("reported %s while the predecessor has a connection", m.State)
+		t.Errorf("state = %s, want Draining while the old process has a connection", m.State)
 	}
-	s.until("the count of the one that is held", func() bool { return member().OpenConnections == 1 })
+	s.until("the report counts the open connection", func() bool { return member().OpenConnections == 1 })
 	if !errors.Is(ended(p), errRuns) {
-		t.Error("the predecessor has ended with an open connection")
+		t.Error("the old process exited with an open connection")
 	}
 	held.Close()
-	s.until("the member is gone", func() bool { return member().State == v1alpha1.ReportedGone })
+	s.until("the target is reported Gone", func() bool { return member().State == v1alpha1.ReportedGone })
 	if err := <-p.ended; err != nil {
 		t.Error(err)
 	}
 	if got := s.hub.boot(); got != next.boot {
-		t.Errorf("the hub hears boot %s, the successor's is %s", got, next.boot)
+		t.Errorf("status.instanceID = %s, want the new process's %s", got, next.boot)
 	}
 }
 
@@ -406,22 +407,22 @@ func (h *fakeHub) boot() string {
 	return h.proxies["edge-1"].Status.Boot
 }
 
-// Neither process has ever seen the hub: what the file says goes from one to the other.
+// Neither process reaches the hub, so both serve the checkpoint.
 func TestProcessesFollowEachOtherWithoutAHub(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	p.stop()
 	<-p.ended
 	s.hub.leave()
 	for range 3 {
 		p = s.startBlind(nil)
-		s.until("an answer", func() bool { return p.Ready() && s.answers() == nil })
+		s.until("a response", func() bool { return p.Ready() && s.answers() == nil })
 	}
 	report := s.under(func() {
 		next := s.startBlind(nil)
-		s.until("the one before to end what it has", func() bool {
+		s.until("the old process drains", func() bool {
 			o := p.o.Dataplane.(*builtin.Dataplane).Open()
 			return next.Ready() && len(o.Members) <= 1
 		})
@@ -448,7 +449,7 @@ func TestHandoverToProcessesThatStartTogether(t *testing.T) {
 func TestThePredecessorCutsWhenItsTimeIsUp(t *testing.T) {
 	s := newSite(t)
 	p := s.start(func(o *Options) { o.HandoverTimeout, o.ShutdownTimeout = 100*time.Millisecond, 10*time.Millisecond })
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	held, err := net.Dial("tcp", s.tcp.String())
 	if err != nil {
@@ -462,19 +463,18 @@ func TestThePredecessorCutsWhenItsTimeIsUp(t *testing.T) {
 	}
 	held.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := held.Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v, want the connection cut", err)
+		t.Errorf("got %v, want a closed connection", err)
 	}
 }
 
-// A successor that can't go on costs nothing: who serves goes on serving and reporting.
 func TestASuccessorThatFailsIsNotNoticed(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	for name, change := range map[string]func(*Options){
-		"of another pool": func(o *Options) { o.Pool = "other" },
-		"that dies before it has applied": func(o *Options) {
+		"different pool": func(o *Options) { o.Pool = "other" },
+		"exits before the first Apply": func(o *Options) {
 			o.Dataplane = dying{o.Dataplane.(*builtin.Dataplane)}
 		},
 	} {
@@ -483,11 +483,11 @@ func TestASuccessorThatFailsIsNotNoticed(t *testing.T) {
 			select {
 			case err := <-q.ended:
 				if err == nil {
-					t.Error("it returned no error")
+					t.Error("Run succeeded, want an error")
 				}
 				t.Log(err)
 			case <-time.After(20 * time.Second):
-				t.Fatal("it goes on")
+				t.Fatal("the new process did not exit")
 			}
 			if err := s.answers(); err != nil {
 				t.Error(err)
@@ -497,7 +497,7 @@ func TestASuccessorThatFailsIsNotNoticed(t *testing.T) {
 			a.end()
 		})
 	}
-	// It still hands over to one that can.
+	// A later hot restart still succeeds.
 	next := s.start(nil)
 	s.writes(next)
 	if err := s.answers(); err != nil {
@@ -505,11 +505,11 @@ func TestASuccessorThatFailsIsNotNoticed(t *testing.T) {
 	}
 }
 
-// A successor that hangs gives up, and lets nobody take the one that serves for silent.
+// A hung hot restart must time out before the old process's Lease expires.
 func TestASuccessorThatHangsIsNotNoticed(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	var hung chan struct{}
 	q := s.start(func(o *Options) {
@@ -525,13 +525,13 @@ func TestASuccessorThatHangsIsNotNoticed(t *testing.T) {
 		case err := <-q.ended:
 			over = true
 			if err == nil {
-				t.Error("it returned no error")
+				t.Error("Run succeeded, want an error")
 			}
 			t.Log(err)
 		case <-tick.C:
 			silent = max(silent, s.hub.sinceRenewal())
 			if time.Since(began) > time.Minute {
-				t.Fatal("it goes on")
+				t.Fatal("the new process did not exit")
 			}
 		}
 	}
@@ -545,14 +545,14 @@ func TestASuccessorThatHangsIsNotNoticed(t *testing.T) {
 	s.writes(s.start(nil))
 }
 
-// sinceRenewal is the age of the newest Lease.
+// sinceRenewal returns the time since the Lease was last renewed.
 func (h *fakeHub) sinceRenewal() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return time.Since(h.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}].Spec.RenewTime.Time)
 }
 
-// hanging is a data plane whose first Apply takes longer than anybody waits.
+// hangingDataplane blocks in Apply until its channel is closed.
 type hanging struct {
 	*builtin.Dataplane
 	until chan struct{}
@@ -560,14 +560,13 @@ type hanging struct {
 
 func (h hanging) Apply(context.Context, *lb.Program, lb.Changes) (o dataplane.Outcome, err error) {
 	<-h.until
-	return o, errors.New("it hung")
+	return o, errors.New("injected hang")
 }
 
-// A process that dies while it hands over takes nothing with it but what it had open.
 func TestAPredecessorThatDiesHalfWayIsReplaced(t *testing.T) {
 	s := newSite(t)
 	p := s.start(nil)
-	s.until("the first answer", func() bool { return s.answers() == nil })
+	s.until("the first response", func() bool { return s.answers() == nil })
 	s.writes(p)
 	p.stop()
 	<-p.ended
@@ -605,9 +604,9 @@ func TestAPredecessorThatDiesHalfWayIsReplaced(t *testing.T) {
 	s.until("datagrams are answered", func() bool { return a.asked.Load()-a.lost.Load() > 10 })
 }
 
-// dying is a data plane whose Recover fails.
+// failingDataplane returns an error from Recover.
 type dying struct{ *builtin.Dataplane }
 
 func (dying) Recover(context.Context, *lb.Program) (d dataplane.Drift, err error) {
-	return d, errors.New("it can't go on")
+	return d, errors.New("injected failure")
 }

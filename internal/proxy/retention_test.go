@@ -18,14 +18,14 @@ func TestWhatTheLedgerGrantsIsServedOn(t *testing.T) {
 	tg := proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}})
 	other, _ := proxytest.LoadBalancer("lab", "web", "192.0.2.1")
 	ends := map[string]func(w *world){
-		"given up": func(w *world) { w.set(proxytest.WithPhase(a, v1alpha1.AddressReleasing)) },
-		"gone":     func(w *world) { w.delete(a) },
-		"another's now": func(w *world) {
+		"releasing": func(w *world) { w.set(proxytest.WithPhase(a, v1alpha1.AddressReleasing)) },
+		"gone":      func(w *world) { w.delete(a) },
+		"different holder": func(w *world) {
 			b := proxytest.WithPhase(a, a.Spec.Phase)
 			b.Spec.Holders[0].Namespace = other.Namespace
 			w.set(b)
 		},
-		"another pool's": func(w *world) { b := proxytest.WithPhase(a, a.Spec.Phase); b.Spec.ProxyPool = "core"; w.set(b) },
+		"different proxy pool": func(w *world) { b := proxytest.WithPhase(a, a.Spec.Phase); b.Spec.ProxyPool = "core"; w.set(b) },
 	}
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestWhatIsHeldFollowsItsSuccessor(t *testing.T) {
 		w.delete(l)
 		settle(time.Second)
 		l2 := l.DeepCopy()
-		l2.UID, l2.Spec.Ports = "anew", nil
+		l2.UID, l2.Spec.Ports = "recreated", nil
 		w.set(l2)
 		settle(time.Second)
 		w.serves()
@@ -87,7 +87,7 @@ func TestWhatIsDeletedInOrderIsNotHeld(t *testing.T) {
 		w.serves()
 		settle(time.Second)
 		if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || len(g.Objects[watch.LoadBalancers]) > 0 {
-			t.Errorf("the file holds %d LoadBalancers, %v", len(g.Objects[watch.LoadBalancers]), err)
+			t.Errorf("checkpoint has %d LoadBalancers (error %v), want 0", len(g.Objects[watch.LoadBalancers]), err)
 		}
 	})
 }
@@ -144,7 +144,8 @@ func TestWhatIsHeldIsInTheFile(t *testing.T) {
 	})
 }
 
-// A held Tenant is older than the one that a person makes in its place, and the older of two counts.
+// The older of two Tenants wins a namespace, so a retained Tenant must be dropped when a new one is
+// created.
 func TestAHeldTenantGivesWayToAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
@@ -164,7 +165,7 @@ func TestAHeldTenantGivesWayToAnother(t *testing.T) {
 		settle(time.Second)
 		w.members("172.16.0.1")
 
-		// Both are lost at once: as before.
+		// If both Tenants disappear together, the older one still applies.
 		w.set(first)
 		settle(time.Second)
 		w.members("10.0.0.1")

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
-// A port that is refused for good costs less and less; a change of its LoadBalancer is tried at once.
+// Retries of a rejected port back off, but a change to its LoadBalancer is applied immediately.
 func TestAPortThatIsRefusedForGoodIsTriedMoreAndMoreSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -25,7 +25,7 @@ func TestAPortThatIsRefusedForGoodIsTriedMoreAndMoreSeldom(t *testing.T) {
 		before := applies()
 		settle(10 * time.Minute)
 		if n := applies() - before; n < 30 || n > 90 {
-			t.Errorf("%d applies in ten minutes for one refused port", n)
+			t.Errorf("got %d applies in ten minutes, want 30 to 90", n)
 		}
 		before = applies()
 		l.Spec.Ports[0].Port, l.Generation = 8080, 2
@@ -34,7 +34,7 @@ func TestAPortThatIsRefusedForGoodIsTriedMoreAndMoreSeldom(t *testing.T) {
 		w.set(a)
 		settle(10 * time.Millisecond)
 		if n := applies() - before; n == 0 || n > 2 {
-			t.Errorf("%d applies at once for the change", n)
+			t.Errorf("got %d applies after the change, want 1 or 2", n)
 		}
 		if r := w.report("shop"); r != nil && len(r.Refused) > 0 {
 			t.Errorf("report %+v", r)
@@ -42,7 +42,6 @@ func TestAPortThatIsRefusedForGoodIsTriedMoreAndMoreSeldom(t *testing.T) {
 	})
 }
 
-// What goes on elsewhere neither costs a refused port tries nor puts them off.
 func TestOthersChangesDoNotPutOffARefusedPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -64,12 +63,13 @@ func TestOthersChangesDoNotPutOffARefusedPort(t *testing.T) {
 			settle(500 * time.Millisecond)
 		}
 		if r := w.report("shop"); r != nil && len(r.Refused) > 0 {
-			t.Errorf("still refused: %+v", r.Refused)
+			t.Errorf("ports are still rejected: %+v", r.Refused)
 		}
 	})
 }
 
-// While Apply fails, events that change nothing don't cause tries; a change is tried at once, in bounds.
+// While Apply fails, only a changed Config triggers an early retry, and those retries are
+// rate-limited.
 func TestAFailingApplyIsNotTriedAtEachEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -91,14 +91,14 @@ func TestAFailingApplyIsNotTriedAtEachEvent(t *testing.T) {
 			settle(10 * time.Millisecond)
 		}
 		if n := applies() - before; n > 10 {
-			t.Errorf("%d applies in ten seconds while Apply fails and nothing that is served changes", n)
+			t.Errorf("got %d applies in 10s without a Config change, want at most 10", n)
 		}
 		before = applies()
 		l.Spec.Ports[0].TargetPort, l.Generation = 9091, 3
 		w.set(l)
-		settle(failedFrom + 10*time.Millisecond) // The last try may have been just now.
+		settle(failedFrom + 10*time.Millisecond) // The previous attempt may have just happened.
 		if n := applies() - before; n != 1 {
-			t.Errorf("%d applies at once for a change", n)
+			t.Errorf("got %d applies after the change, want 1", n)
 		}
 		before = applies()
 		for i := range 100 {
@@ -107,12 +107,12 @@ func TestAFailingApplyIsNotTriedAtEachEvent(t *testing.T) {
 			settle(10 * time.Millisecond)
 		}
 		if n := applies() - before; n > 12 {
-			t.Errorf("%d applies in a second of changes while Apply fails", n)
+			t.Errorf("got %d applies in one second, want at most 12", n)
 		}
 		w.dp.fail(0)
 		settle(6 * time.Second)
 		if st := w.status(); st.AppliedResourceVersions[ack.LoadBalancers] != fmt.Sprint(w.version) {
-			t.Errorf("through %+v after it works again, wanted %d", st.AppliedResourceVersions, w.version)
+			t.Errorf("applied versions = %+v after recovery, want %d", st.AppliedResourceVersions, w.version)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
-// writers are those that tell the hub, and keep the file. They can be stopped and started again.
+// writers runs the goroutines that write to the hub and the checkpoint. They can be restarted.
 type writers struct {
 	r     *report.Reporter
 	stops func()
@@ -27,7 +27,7 @@ func (w *writers) start(ctx context.Context) {
 	w.all.Go(func() { report.NewLease(w.r).Run(ctx) })
 }
 
-// stop returns when nothing is being written, and what was applied is filed.
+// stop waits for pending writes to finish and for the checkpoint to be flushed.
 func (w *writers) stop() {
 	if w.stops != nil {
 		w.stops()
@@ -36,14 +36,15 @@ func (w *writers) stop() {
 	}
 }
 
-// Run serves until ctx ends, then closes the listeners and lets open
-// connections end for up to ShutdownTimeout. That is a restart, not a goodbye:
-// nothing is said to the hub. Where StateDir is set and the data plane can, it
-// takes over from the process that runs under the same name, and hands over to the next; then it returns
-// when the last connection has ended, or HandoverTimeout is over.
+// Run serves until ctx is done, then closes the listeners and drains connections for up to
+// ShutdownTimeout. The proxy stays registered in the hub.
+//
+// If StateDir is set and the data plane supports hot restarts, Run replaces any running process
+// with the same name. When it is replaced in turn, it returns after its last connection closes or
+// HandoverTimeout expires.
 func (p *Proxy) Run(ctx context.Context) error {
 	log := p.o.Logger
-	log.Info("proxy starts", "proxy", p.o.Name, "pool", p.o.Pool, "boot", p.boot, "dataplane", p.o.Dataplane.Name())
+	log.Info("starting proxy", "proxy", p.o.Name, "pool", p.o.Pool, "instanceID", p.boot, "dataplane", p.o.Dataplane.Name())
 	before, held, err := p.process.Start(ctx)
 	if err != nil {
 		return err
@@ -61,7 +62,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if l.filed != nil {
 		checkpointApplied = l.first
 	}
-	// The watches are not waited for at the end: they may be in a pause between two attempts.
+	// Shutdown does not wait for the watches, because they may be sleeping between retries.
 	go p.o.Source.Watch(running, p.inbox, p.own)
 	go p.verifier.Run(running)
 	if p.o.Probe != nil {
@@ -85,13 +86,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 	} else {
 		stop()
 		if before != nil {
-			before.Conn.Close() // The process before this one goes on, and need not wait until this one has closed.
+			before.Conn.Close() // Let the old process resume without waiting for this one to exit.
 		}
 		select {
 		case e := <-looped:
 			err = errors.Join(err, e)
 		case <-time.After(max(p.o.ShutdownTimeout, time.Second)):
-			return fmt.Errorf("%w; the data plane hangs", err) // Nor can it be closed.
+			return fmt.Errorf("%w; the data plane is not responding", err) // Close would block too.
 		}
 	}
 	stop()
@@ -105,7 +106,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	return err
 }
 
-// reign writes, and waits for the end or for a successor.
+// runActive reports to the hub until the loop exits, a new process takes over or the proxy is
+// decommissioned.
 func (p *Proxy) reign(ctx context.Context, l *loop, held *os.File, looped <-chan error) error {
 	unlock := func() {
 		if held != nil {
@@ -138,7 +140,7 @@ func (p *Proxy) reign(ctx context.Context, l *loop, held *os.File, looped <-chan
 		case c := <-arrived:
 			came, err := p.process.Handshake(ctx, c, p.refusesLeave)
 			if err != nil {
-				p.o.Logger.Warn("nobody takes over", "err", err)
+				p.o.Logger.Warn("handshake on the hot restart socket failed", "err", err)
 				c.Close()
 				continue
 			}
@@ -156,7 +158,7 @@ func (p *Proxy) reign(ctx context.Context, l *loop, held *os.File, looped <-chan
 			w.stop()
 			snapshot := hotrestart.Snapshot{Persisted: w.r.Persisted(), Serving: l.state != nil && l.state.Fence == nil, Unhealthy: l.verdicts().Unhealthy()}
 			if err := p.process.HandOver(c, dp, snapshot); err != nil {
-				p.o.Logger.Error("the successor has not taken over; this process goes on", "err", err)
+				p.o.Logger.Error("hot restart failed; this process keeps serving", "err", err)
 				c.Close()
 				w.start(ctx)
 				release()
@@ -173,7 +175,7 @@ func (p *Proxy) reign(ctx context.Context, l *loop, held *os.File, looped <-chan
 			unlock()
 			p.remain(ctx, c, dp)
 			p.heir = c
-			if !p.cut.Load() { // Else it hears of the end once nothing is open here.
+			if !p.cut.Load() { // When decommissioning, Run closes c later to signal that no connections remain.
 				c.Close()
 			}
 			return nil
@@ -181,7 +183,8 @@ func (p *Proxy) reign(ctx context.Context, l *loop, held *os.File, looped <-chan
 	}
 }
 
-// remain lets what is open run on after the successor has taken over.
+// drainAfterRestart waits for this process's connections to close after a new process has taken
+// over.
 func (p *Proxy) remain(ctx context.Context, c *wire.Conn, dp dataplane.Heritable) {
 	if p.o.HandoverTimeout > 0 {
 		var cancel func()
@@ -192,14 +195,15 @@ func (p *Proxy) remain(ctx context.Context, c *wire.Conn, dp dataplane.Heritable
 	defer cut()
 	go p.hearLeave(ctx, c, cut)
 	if !hotrestart.ReportOpen(ctx, c, dp) {
-		p.o.Logger.Info("connections are cut soon: the time after the hand-over is up, or this process is to end")
+		p.o.Logger.Info("closing remaining connections after hot restart: drain timed out or the process is stopping")
 	}
 }
 
-// close lets go of the data plane. Who comes meanwhile hears what is still open.
+// close shuts down the data plane. A process that starts in the meantime receives the counts of
+// open connections.
 func (p *Proxy) close(ctx context.Context) error {
 	log := p.o.Logger
-	log.Info("proxy stops", "proxy", p.o.Name)
+	log.Info("stopping proxy", "proxy", p.o.Name)
 	timeout := p.o.ShutdownTimeout
 	if p.goodbye != nil || p.cut.Load() {
 		timeout = 0
@@ -213,7 +217,7 @@ func (p *Proxy) close(ctx context.Context) error {
 		select {
 		case err := <-closed:
 			if errors.Is(err, context.DeadlineExceeded) {
-				log.Warn("connections were cut at the end of the time that they had", "timeout", timeout)
+				log.Warn("shutdown timeout expired; closed the remaining connections", "timeout", timeout)
 				err = nil
 			}
 			return err

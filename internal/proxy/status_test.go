@@ -33,7 +33,7 @@ func TestThroughIsWrittenAtOnceThenLessAndLessOften(t *testing.T) {
 			one(i)
 			settle(time.Millisecond)
 			if w.statuses() != before+1 || w.status().AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
-				t.Errorf("%d writes, through %+v at once", w.statuses()-before, w.status().AppliedResourceVersions)
+				t.Errorf("got %d writes and applied versions %+v, want one immediate write", w.statuses()-before, w.status().AppliedResourceVersions)
 			}
 		}
 		atOnce(1)
@@ -42,13 +42,13 @@ func TestThroughIsWrittenAtOnceThenLessAndLessOften(t *testing.T) {
 			one(2 + i)
 			settle(10 * time.Millisecond)
 		}
-		// After 50, 100, 200, 400 and then every 500 ms.
+		// Writes follow after 50, 100, 200 and 400 ms, and then every 500 ms.
 		if n := w.statuses() - before; n < 5 || n > 7 {
-			t.Errorf("%d writes of status in two seconds of changes", n)
+			t.Errorf("got %d status writes in two seconds, want 5 to 7", n)
 		}
 		settle(report.MaxStatusInterval)
 		if got := w.status().AppliedResourceVersions[ack.Addresses]; got != fmt.Sprint(w.version) {
-			t.Errorf("through %s at last, wanted %d", got, w.version)
+			t.Errorf("final applied version = %s, want %d", got, w.version)
 		}
 		settle(2 * time.Second)
 		atOnce(210)
@@ -71,7 +71,7 @@ func TestAtRestOnlyTheLeaseIsWritten(t *testing.T) {
 		w.hub.mu.Lock()
 		defer w.hub.mu.Unlock()
 		if n := w.hub.version - before; n != 60 {
-			t.Errorf("%d writes in ten minutes of rest, wanted 60 renewals", n)
+			t.Errorf("got %d writes in ten idle minutes, want 60 renewals", n)
 		}
 	})
 }
@@ -82,7 +82,7 @@ func TestTwoProcessesOfOneNameSayItAndDoNotFight(t *testing.T) {
 		defer w.stop()
 		w.list(proxytest.Class())
 		settle(time.Second)
-		// The other one writes each time that it sees our boot, as a sane process would not.
+		// Simulate another process that overwrites the instance ID without any backoff.
 		writes := w.statuses()
 		for range 60 {
 			w.hub.mu.Lock()
@@ -95,16 +95,16 @@ func TestTwoProcessesOfOneNameSayItAndDoNotFight(t *testing.T) {
 			settle(time.Second)
 		}
 		if n := w.statuses() - writes; n > 4 {
-			t.Errorf("%d writes against the other in a minute, wanted at most 4", n)
+			t.Errorf("got %d status writes in a minute, want at most 4", n)
 		}
 		settle(time.Minute)
 		st := w.status()
 		if st.Boot != w.proxy.Boot() || st.Conditions[0].Reason != report.ReasonDuplicateName {
-			t.Errorf("status %+v, wanted our boot and %s", st, report.ReasonDuplicateName)
+			t.Errorf("status = %+v, want this instance ID and reason %s", st, report.ReasonDuplicateName)
 		}
 		settle(5 * time.Minute)
 		if st := w.status(); st.Conditions[0].Reason != report.ReasonServing {
-			t.Errorf("condition %+v long after the other was seen", st.Conditions[0])
+			t.Errorf("condition = %+v after the duplicate stopped, want Serving", st.Conditions[0])
 		}
 	})
 }
@@ -149,7 +149,6 @@ func TestHubAwayAndBack(t *testing.T) {
 	})
 }
 
-// A file that can't be written is said with its cause, and nothing is proven meanwhile.
 func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		inTheWay := filepath.Join(t.TempDir(), "file")
@@ -167,27 +166,27 @@ func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 			return *meta.FindStatusCondition(w.status().Conditions, v1alpha1.ConditionReady)
 		}
 		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "not a directory") || len(st.AppliedResourceVersions) != 0 {
-			t.Errorf("condition %+v, through %+v", c, st.AppliedResourceVersions)
+			t.Errorf("condition = %+v, applied versions = %+v; want CheckpointWriteFailed and no versions", c, st.AppliedResourceVersions)
 		}
 		before := w.statuses()
 		settle(time.Minute)
 		if n := w.statuses() - before; n > 0 {
-			t.Errorf("it says so %d times more", n)
+			t.Errorf("got %d more status writes, want 0", n)
 		}
 		if err := os.Remove(inTheWay); err != nil {
 			t.Fatal(err)
 		}
 		settle(5 * time.Second)
 		if st, c := w.status(), ready(); c.Reason != report.ReasonServing || len(st.AppliedResourceVersions) == 0 {
-			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
+			t.Errorf("condition = %+v, applied versions = %+v; want Serving with versions", c, st.AppliedResourceVersions)
 		}
 	})
 }
 
-// noRoom lets the last-good file of a world's proxy not be written anew, as on a full disk, until back is called.
+// simulateFullDisk makes checkpoint rewrites fail until the returned function is called.
 func noRoom(t *testing.T, dir string) (back func()) {
 	t.Helper()
-	inTheWay := filepath.Join(dir, "edge-1.last-good.new")
+	inTheWay := filepath.Join(dir, "edge-1.checkpoint.new")
 	if err := os.Mkdir(inTheWay, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +197,7 @@ func noRoom(t *testing.T, dir string) (back func()) {
 	}
 }
 
-// ready is the Proxy's condition Ready.
+// ready returns the Proxy's Ready condition.
 func (w *world) ready() metav1.Condition {
 	st := w.status()
 	if c := meta.FindStatusCondition(st.Conditions, v1alpha1.ConditionReady); c != nil {
@@ -207,7 +206,7 @@ func (w *world) ready() metav1.Condition {
 	return metav1.Condition{}
 }
 
-// A process that starts from a file which can't be written now registers before it has applied anything: the hub is faster.
+// The process registers, and reports the checkpoint error, before its first Apply.
 func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -222,7 +221,7 @@ func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 		defer func() { w.stop() }()
 		w.opened()
 		settle(initialSyncTimeout / 2)
-		if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "has applied nothing yet") {
+		if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "has not applied a configuration yet") {
 			t.Errorf("condition %+v", c)
 		}
 		w.list(f.all()...)
@@ -231,7 +230,7 @@ func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 		back()
 		settle(5 * time.Second)
 		if st, c := w.status(), w.ready(); c.Reason != report.ReasonServing || len(st.AppliedResourceVersions) == 0 {
-			t.Errorf("condition %+v, through %+v once it can be written", c, st.AppliedResourceVersions)
+			t.Errorf("condition = %+v, applied versions = %+v; want Serving with versions", c, st.AppliedResourceVersions)
 		}
 	})
 }

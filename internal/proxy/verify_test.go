@@ -25,7 +25,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// After an outage one watch after the other opens, each a doubt.
+// After an outage, the watches reopen one by one and each requests a verification.
 func TestDoubtsThatComeOneAfterTheOtherAreSettledSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -42,18 +42,18 @@ func TestDoubtsThatComeOneAfterTheOtherAreSettledSoon(t *testing.T) {
 		w.hub.away = false
 		w.hub.onUID = func() {
 			if n++; n < doubts {
-				w.proxy.inbox.RequestVerification() // Since this was asked.
+				w.proxy.inbox.RequestVerification() // This request arrives during the read.
 			}
 		}
 		w.hub.mu.Unlock()
 		settle(recovery.MaxVerifyDelay + doubts*2*recovery.MinVerifyDelay)
 		if !w.proxy.inbox.Verified() {
-			t.Errorf("after %d answers it is not sure yet", n)
+			t.Errorf("hub is still unverified after %d reads", n)
 		}
 	})
 }
 
-// Not found is a hub's word on the Proxy only if it is about that.
+// Only a 404 that names this Proxy means that the Proxy does not exist.
 func TestAHubLacksAProxyOnlyIfItSaysSo(t *testing.T) {
 	lacking := func(kind, name string) any {
 		e := apierrors.NewNotFound(schema.GroupResource{Group: v1alpha1.GroupVersion.Group, Resource: kind}, name)
@@ -70,11 +70,11 @@ func TestAHubLacksAProxyOnlyIfItSaysSo(t *testing.T) {
 		says  any
 		lacks bool
 	}{
-		"the Proxy":             {lacking("proxies", "edge-1"), true},
-		"another Proxy":         {lacking("proxies", "edge-2"), false},
-		"another kind":          {lacking("hubs", "edge-1"), false},
-		"nothing in particular": {metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusFailure, Reason: metav1.StatusReasonNotFound, Code: 404}, false},
-		"not a Status":          {"404 page not found", false},
+		"the Proxy":     {lacking("proxies", "edge-1"), true},
+		"another Proxy": {lacking("proxies", "edge-2"), false},
+		"another kind":  {lacking("hubs", "edge-1"), false},
+		"no details":    {metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusFailure, Reason: metav1.StatusReasonNotFound, Code: 404}, false},
+		"not a Status":  {"404 page not found", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -102,7 +102,7 @@ func TestAHubLacksAProxyOnlyIfItSaysSo(t *testing.T) {
 			}
 			a, err := watch.ReadHub(context.Background(), hub, "edge-1")
 			if a.HubUID != "one" || (err == nil) != c.lacks {
-				t.Errorf("answer %+v, %v", a, err)
+				t.Errorf("unexpected result from ReadHub: %+v, %v", a, err)
 			}
 		})
 	}
@@ -126,8 +126,6 @@ func TestProxyRejectsNonIntegerResourceVersions(t *testing.T) {
 		t.Errorf("got error %v, want %v", err, ack.ErrUnorderedVersions)
 	}
 }
-
-// What a hub says after another one has taken its place.
 
 func TestASlowAnswerOfTheFirstHubDoesNotHideWhatTheNextSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -155,7 +153,7 @@ func TestASlowAnswerOfTheFirstHubDoesNotHideWhatTheNextSays(t *testing.T) {
 		before := w.statuses()
 		settle(time.Minute)
 		if n := w.statuses() - before; n > 1 {
-			t.Errorf("%d writes in a minute of rest", n)
+			t.Errorf("got %d writes in an idle minute, want at most 1", n)
 		}
 	})
 }

@@ -86,7 +86,7 @@ func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 func (x *extra) awaitFiled(t *testing.T, a netip.Addr) {
 	t.Helper()
 	poll.Eventually(t, soon, "the checkpoint of "+x.name+" to contain "+a.String(), func(context.Context) error {
-		text, err := os.ReadFile(filepath.Join(x.state, x.name+".last-good"))
+		text, err := os.ReadFile(filepath.Join(x.state, x.name+".checkpoint"))
 		if err == nil && !strings.Contains(string(text), fmt.Sprintf(`"address":%q`, a)) {
 			err = errors.New("the address is not in the checkpoint")
 		}

@@ -43,7 +43,7 @@ func (s *site) files(ctx context.Context) {
 // checkpoint.
 func (s *site) filed(ctx context.Context, p *fleet.Proxy, boot string) error {
 	return s.poll(ctx, "the checkpoint of "+p.Name+" to be rewritten", func(context.Context) error {
-		f, err := os.Open(filepath.Join(s.Dir, p.Name, p.Name+".last-good"))
+		f, err := os.Open(filepath.Join(s.Dir, p.Name, p.Name+".checkpoint"))
 		if err != nil {
 			return err
 		}

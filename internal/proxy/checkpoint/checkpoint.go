@@ -15,20 +15,20 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// compactAfter is how many bytes may be appended before the file is written anew.
+// compactAfter is the minimum number of appended bytes that triggers a rewrite of the file.
 const compactAfter = 1 << 20
 
-// Header is the first line of a last-good file: who wrote it, under which hub.
+// Header is the first line of a checkpoint. It identifies the proxy and its hub.
 type Header struct {
 	Format   string    `json:"format"`
 	Proxy    string    `json:"proxy"`
 	Pool     string    `json:"pool"`
 	ProxyUID types.UID `json:"proxyUID,omitempty"`
 	HubUID   string    `json:"hubUID,omitempty"`
-	Boot     string    `json:"boot,omitempty"`
+	Boot     string    `json:"instanceID,omitempty"`
 }
 
-// Checkpoint is what a last-good file holds.
+// Checkpoint is the decoded content of a checkpoint file.
 type Checkpoint struct {
 	Header
 	Hub      watch.HubIdentity
@@ -36,16 +36,16 @@ type Checkpoint struct {
 	Objects  watch.Objects
 }
 
-// Identity is the one that the file holds.
+// Identity returns the saved hub identity, including its resource versions.
 func (g *Checkpoint) Identity() watch.HubIdentity {
 	m := g.Hub
 	m.Versions = g.Versions
 	return m
 }
 
-// Writer is the last-good inputs on disk: a snapshot of the objects that the
-// Program is built from, and after it what changed since, batch by batch. A
-// batch counts once its last line is whole. It holds no Secrets. One goroutine uses it.
+// Writer writes a checkpoint: a snapshot of the watched objects, followed by batches of changes. A
+// batch is valid once its last line is complete. The file contains no Secrets. A Writer is not safe
+// for concurrent use.
 type Writer struct {
 	disk          FS
 	path          string
@@ -54,12 +54,12 @@ type Writer struct {
 	through       watch.Versions
 	objects       watch.Objects
 	identityState identityState
-	// resumed: it holds what another process wrote.
-	resumed bool
-	// lacks: something of objects is not written yet. blank: its mark is there, and is; else marked is what this process noted there.
+	resumed       bool
+	// dirty is true if objects has unwritten changes. markerBlank is true if the marker file exists
+	// and is blank. Otherwise, marked is the identity that this process wrote to it.
 	lacks, blank bool
 	marked       watch.HubIdentity
-	// found is what was kept last of the checks' findings; nil: nothing by this process.
+	// savedHealth is the last list of failing probes that this process saved, or nil.
 	found    *[]lb.Probe
 	appended int
 	size     int
@@ -77,13 +77,14 @@ const (
 	freezeChanged
 )
 
-// NewWriter returns the file of that header's proxy in a directory. It is written anew at the first write.
+// NewWriter returns a Writer for the checkpoint of h.Proxy in dir. Its first write replaces the
+// file.
 func NewWriter(disk FS, dir string, h Header) *Writer {
 	h.Format = fileFormat
-	return &Writer{disk: disk, path: filepath.Join(dir, h.Proxy+".last-good"), header: h, objects: watch.NewObjects()}
+	return &Writer{disk: disk, path: filepath.Join(dir, h.Proxy+".checkpoint"), header: h, objects: watch.NewObjects()}
 }
 
-// Resume has the next write keep what another process wrote.
+// Resume loads another process's checkpoint, so that the next write preserves its content.
 func (f *Writer) Resume(g *Checkpoint) {
 	for r := range g.Objects {
 		f.objects[r] = maps.Clone(g.Objects[r])
@@ -102,7 +103,7 @@ func (f *Writer) Frozen() bool { return f.memory.Frozen != "" }
 // FreezeSaved reports whether the checkpoint on disk agrees with Frozen.
 func (f *Writer) FreezeSaved() bool { return f.identityState != freezeChanged }
 
-// SetIdentity says by what the hub is known, of which the next writes are.
+// SetIdentity sets the hub identity that later writes record.
 func (f *Writer) SetIdentity(m watch.HubIdentity) {
 	m.Versions = watch.Versions{}
 	if m == f.memory {
@@ -119,7 +120,7 @@ func (f *Writer) SetIdentity(m watch.HubIdentity) {
 	}
 }
 
-// SaveIdentity writes what identify said. It is no batch, and worth no rewriting of the whole file.
+// SaveIdentity writes the hub identity if it has changed.
 func (f *Writer) SaveIdentity() error {
 	switch f.identityState {
 	case identitySaved:
@@ -130,6 +131,7 @@ func (f *Writer) SaveIdentity() error {
 	return f.Write(nil, f.through, Buffered)
 }
 
+// Close closes the file. The next write replaces it.
 func (f *Writer) Close() {
 	if f.out != nil {
 		f.out.Close()
@@ -137,8 +139,8 @@ func (f *Writer) Close() {
 	}
 }
 
-// Write adds a batch; synced: it returns once the batch would survive a power cut.
-// After an error the whole file is written anew by the next write.
+// Write appends a batch of changes. With Synced, it returns once the batch is on disk. After an
+// error, the next call rewrites the whole file.
 func (f *Writer) Write(changes []watch.Change, through watch.Versions, durable Durability) error {
 	f.Stage(changes)
 	f.through, f.lacks = through, f.lacks || len(changes) > 0
@@ -160,7 +162,7 @@ func (f *Writer) Write(changes []watch.Change, through watch.Versions, durable D
 	}
 	if err != nil {
 		f.Close()
-		return fmt.Errorf("writing last-good file %s: %w", f.path, err)
+		return fmt.Errorf("writing checkpoint %s: %w", f.path, err)
 	}
 	f.identityState, f.lacks = identitySaved, false
 	return nil
@@ -173,7 +175,7 @@ func (f *Writer) Stage(changes []watch.Change) {
 	}
 }
 
-// Durability of a write.
+// Durability determines whether a write is followed by fsync.
 type Durability int
 
 const (
@@ -181,12 +183,12 @@ const (
 	Synced
 )
 
-// rewrite writes the whole file beside the old one and puts it in its place, synced.
+// rewrite atomically replaces the file with a full snapshot and syncs it.
 func (f *Writer) rewrite(through watch.Versions) (err error) {
 	defer func() {
 		if err != nil {
 			f.Close()
-			err = fmt.Errorf("writing last-good file %s: %w", f.path, err)
+			err = fmt.Errorf("writing checkpoint %s: %w", f.path, err)
 		}
 	}()
 	if err := f.disk.MkdirAll(filepath.Dir(f.path)); err != nil {
@@ -218,34 +220,35 @@ func (f *Writer) rewrite(through watch.Versions) (err error) {
 	return nil
 }
 
-// Remove takes the file away: what it says must not be served again.
+// Remove deletes the checkpoint and its companion files, so that a restart cannot serve it.
 func (f *Writer) Remove() error {
 	f.Close()
 	if err := f.disk.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("removing last-good file: %w", err)
+		return fmt.Errorf("removing checkpoint: %w", err)
 	}
 	if err := f.removeMark(); err != nil {
-		return fmt.Errorf("removing the mark beside the last-good file: %w", err)
+		return fmt.Errorf("removing checkpoint marker: %w", err)
 	}
 	if err := f.forgetFindings(); err != nil {
-		return fmt.Errorf("removing what checks found: %w", err)
+		return fmt.Errorf("removing saved health check results: %w", err)
 	}
 	if err := f.disk.SyncDir(filepath.Dir(f.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("removing last-good file: %w", err)
+		return fmt.Errorf("removing checkpoint: %w", err)
 	}
 	return nil
 }
 
-// Read reads the last-good file of a proxy in a directory, and its mark; fs.ErrNotExist where there is no file.
+// Read loads a proxy's checkpoint and marker from dir. The error wraps fs.ErrNotExist if there is
+// no checkpoint.
 func Read(disk FS, dir, proxy string) (*Checkpoint, error) {
-	path := filepath.Join(dir, proxy+".last-good")
+	path := filepath.Join(dir, proxy+".checkpoint")
 	b, err := disk.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("reading last-good file: %w", err)
+		return nil, fmt.Errorf("reading checkpoint: %w", err)
 	}
 	g, err := parse(b)
 	if err != nil {
-		return nil, fmt.Errorf("reading last-good file %s: %w", path, err)
+		return nil, fmt.Errorf("reading checkpoint %s: %w", path, err)
 	}
 	m, err := readMark(disk, dir, proxy)
 	if err != nil {

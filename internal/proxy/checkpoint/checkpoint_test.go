@@ -36,19 +36,19 @@ func TestFileSurvivesATornTailAndNotDamage(t *testing.T) {
 	if len(g.Objects[watch.LoadBalancers]) != 0 || len(g.Objects[watch.Addresses]) != 1 || g.Versions[watch.LoadBalancers] != "2" {
 		t.Errorf("read %+v", g)
 	}
-	// Whatever the tear, what is read is one of the two batches.
+	// Wherever the file is truncated, the result must match one of the two batches.
 	for n := len(whole) - 1; n > 0; n-- {
 		g, err := parse(whole[:n])
 		if err != nil {
 			continue
 		}
 		if lbs := len(g.Objects[watch.LoadBalancers]); (g.Versions[watch.LoadBalancers] == "1") != (lbs == 1) {
-			t.Fatalf("torn at %d: through %s with %d LoadBalancers", n, g.Versions[watch.LoadBalancers], lbs)
+			t.Fatalf("truncated at %d: version %s is inconsistent with %d LoadBalancers", n, g.Versions[watch.LoadBalancers], lbs)
 		}
 	}
 	damaged := bytes.Replace(whole, []byte(`"deleted"`), []byte(`"delated"`), 1)
 	if _, err := parse(damaged); err == nil {
-		t.Error("a file that lost a removal was taken")
+		t.Error("parse accepted a corrupted deletion record")
 	}
 }
 
@@ -69,7 +69,7 @@ func TestFileIsWrittenAnewWhenItGrows(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Size() > compactAfter+4096 {
-		t.Errorf("%d bytes for one object", s.Size())
+		t.Errorf("checkpoint with one object grew to %d bytes", s.Size())
 	}
 	g, err := Read(OS{}, dir, "p")
 	if err != nil || g.Objects[watch.LoadBalancers][watch.KeyOf(l)].GetLabels()["i"] != "4999" {
@@ -77,7 +77,6 @@ func TestFileIsWrittenAnewWhenItGrows(t *testing.T) {
 	}
 }
 
-// What was found is written once a change, whatever order it comes in, and anew after it was taken away.
 func TestWhatWasFoundIsWrittenOnceAChange(t *testing.T) {
 	dir := t.TempDir()
 	var down []lb.Probe
@@ -91,7 +90,7 @@ func TestWhatWasFoundIsWrittenOnceAChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := os.Stat(HealthPath(dir, "p")); (err == nil) != want {
-			t.Errorf("%s: written is %v", when, err == nil)
+			t.Errorf("%s: file exists = %v, want the opposite", when, err == nil)
 		}
 	}
 	keep(true, "at first")
@@ -104,12 +103,12 @@ func TestWhatWasFoundIsWrittenOnceAChange(t *testing.T) {
 	if err := f.forgetFindings(); err != nil {
 		t.Fatal(err)
 	}
-	keep(true, "after it was taken away")
+	keep(true, "after removal")
 	nowhere := NewWriter(OS{}, filepath.Join(dir, "nowhere"), Header{Proxy: "p"})
 	if err := nowhere.SaveHealth(nil); err != nil {
-		t.Errorf("nothing was found, and no directory is there yet: %v", err)
+		t.Errorf("SaveHealth with no failing probes and no directory: %v", err)
 	}
 	if err := nowhere.SaveHealth(lb.HealthWithUnhealthy(down)); err == nil {
-		t.Error("it is written nowhere")
+		t.Error("SaveHealth succeeded without a directory")
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// A file of two batches, as the proxy writes it.
+// sampleCheckpoint returns a checkpoint file with two batches.
 func lastGoodText(t testing.TB) []byte {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1", Pool: "edge", HubUID: "h", ProxyUID: "p", Boot: "b"})
@@ -28,15 +28,15 @@ func lastGoodText(t testing.TB) []byte {
 			t.Fatal(err)
 		}
 	}
-	b, err := os.ReadFile(filepath.Join(dir, "edge-1.last-good"))
+	b, err := os.ReadFile(filepath.Join(dir, "edge-1.checkpoint"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-// Whatever is on the disk: it is read or refused; what is read is written and read again the same; and where the end is
-// torn off, what is left is refused, or is the state after some whole batch.
+// FuzzCheckpoint checks that any accepted input round-trips, and that a partial last line is
+// ignored.
 func FuzzLastGoodFile(f *testing.F) {
 	text := lastGoodText(f)
 	f.Add(text, uint16(0))
@@ -50,7 +50,6 @@ func FuzzLastGoodFile(f *testing.F) {
 				mustReadAgain(t, g)
 			}
 		}
-		// What a batch's end doesn't follow was told nobody.
 		whole := text[:len(text)-min(int(torn), len(text))]
 		left, err := parse(whole)
 		if err != nil {
@@ -58,20 +57,20 @@ func FuzzLastGoodFile(f *testing.F) {
 		}
 		upTo, err := parse(whole[:bytes.LastIndexByte(whole, '\n')+1])
 		if err != nil || !reflect.DeepEqual(left, upTo) {
-			t.Fatalf("half a line at the end counts: %+v, without it %+v, %v", left, upTo, err)
+			t.Fatalf("with a partial last line got %+v, without it %+v, %v", left, upTo, err)
 		}
 	})
 }
 
 func mustReadAgain(t *testing.T, g *Checkpoint) {
-	var text bytes.Buffer // a disk would take most of the time
+	var text bytes.Buffer // Real files would slow down fuzzing.
 	for c := range g.Objects.All {
 		if watch.KeyOf(c.Object) != c.Key {
 			t.Fatalf("%s %v is stored as %v", c.Resource, watch.KeyOf(c.Object), c.Key)
 		}
 	}
 	if _, err := encode(&text, g); err != nil {
-		t.Fatalf("what was read can't be written: %v", err)
+		t.Fatalf("encoding a parsed checkpoint: %v", err)
 	}
 	again, err := parse(text.Bytes())
 	if err != nil || !reflect.DeepEqual(g, again) {

@@ -12,35 +12,34 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Beside the last-good file stands what the checks found Unhealthy last. A process that starts has no results yet, and what
-// has none is used; without this a restart while a node is dead would send connections there again. It is a hint: replaced as a
-// whole at each change, never synced, and where it can't be read or written there is none.
+// The health file lists the failing probes. Unchecked targets receive traffic, so without this file
+// a restart would send connections to dead nodes. It is best effort and is never synced.
 
+// HealthPath returns the path of a proxy's health file.
 func HealthPath(dir, proxy string) string { return filepath.Join(dir, proxy+".unhealthy") }
 
-// SaveHealth writes down what h finds Unhealthy, if that changed.
+// SaveHealth writes the failing probes in h if they have changed.
 func (f *Writer) SaveHealth(h lb.Health) error {
 	found := h.Unhealthy()
 	slices.SortFunc(found, compareProbes)
 	if f.found != nil && slices.Equal(*f.found, found) {
 		return nil
 	}
-	f.found = &found // Tried once a change: what is lost is a hint.
+	f.found = &found // A failed write is not retried until the next change.
 	path := HealthPath(filepath.Dir(f.path), f.header.Proxy)
 	b, err := json.Marshal(found)
 	if err == nil {
 		err = replaceFile(f.disk, path, b, Buffered)
 	}
 	if errors.Is(err, fs.ErrNotExist) && len(found) == 0 {
-		return nil // The directory comes with the last-good file.
+		return nil // The first checkpoint write creates the directory.
 	}
 	if err != nil {
-		return fmt.Errorf("writing what checks found beside the last-good file: %w", err)
+		return fmt.Errorf("saving health check results: %w", err)
 	}
 	return nil
 }
 
-// forgetFindings takes them away.
 func (f *Writer) forgetFindings() error {
 	f.found = nil
 	err := f.disk.Remove(HealthPath(filepath.Dir(f.path), f.header.Proxy))
@@ -50,7 +49,8 @@ func (f *Writer) forgetFindings() error {
 	return err
 }
 
-// ReadHealth returns what stands there; fs.ErrNotExist where nothing does.
+// ReadHealth returns the saved failing probes. The error wraps fs.ErrNotExist if there is no health
+// file.
 func ReadHealth(disk FS, dir, proxy string) ([]lb.Probe, error) {
 	b, err := disk.ReadFile(HealthPath(dir, proxy))
 	if err != nil {
@@ -58,7 +58,7 @@ func ReadHealth(disk FS, dir, proxy string) ([]lb.Probe, error) {
 	}
 	var found []lb.Probe
 	if err := json.Unmarshal(b, &found); err != nil {
-		return nil, fmt.Errorf("reading what checks found: %w", err)
+		return nil, fmt.Errorf("decoding saved health check results: %w", err)
 	}
 	return found, nil
 }

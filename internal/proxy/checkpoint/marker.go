@@ -12,18 +12,21 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Beside the last-good file stands its mark, a block that was taken while there was room, and that is written in place: that a
-// full disk allows. It is blank, or holds a Memory that counts instead of the file's. So a proxy whose disk is full can note that
-// its hub has changed before it speaks to the one that answers: else the next process would know that one again by what was
-// written there.
+// The marker is a preallocated file that is overwritten in place, which works on a full disk. It is
+// either blank or holds a HubIdentity that overrides the checkpoint's. A proxy must record a hub
+// restore before it writes to that hub, because those writes would hide the restore from the next
+// process.
 
-// markSize is that of a block; what is noted fits in its first sector, which a power cut leaves whole.
+// markerSize is one file system block. The content fits in the first sector, which is written
+// atomically.
 const markSize = 4096
 
-func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".mark") }
+// MarkerPath returns the path of a proxy's marker file.
+func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".marker") }
 
-// WriteMarker notes what identify said, synced, in place of the file. The file may be of before that, so the next process must not insist on
-// what it has if anything that was served changed since. Where no file is, the next process knows no hub, and nothing needs noting.
+// WriteMarker durably saves the hub identity when the checkpoint cannot be written. If the
+// checkpoint is missing changes, the identity is flagged as stale. It does nothing if neither file
+// exists.
 func (f *Writer) WriteMarker() error {
 	m := f.memory
 	m.Stale = m.Stale || f.lacks
@@ -41,13 +44,13 @@ func (f *Writer) WriteMarker() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("writing the mark beside the last-good file: %w", err)
+		return fmt.Errorf("writing checkpoint marker: %w", err)
 	}
 	f.marked = m
 	return nil
 }
 
-// blankMark has the file count, which is synced, and makes the mark if there is none.
+// clearMarker blanks the marker, creating it if needed. The checkpoint must already be synced.
 func (f *Writer) blankMark() error {
 	if f.blank {
 		return nil
@@ -57,16 +60,15 @@ func (f *Writer) blankMark() error {
 		err = f.makeMark()
 	}
 	if err != nil {
-		return fmt.Errorf("writing the mark beside the last-good file: %w", err)
+		return fmt.Errorf("writing checkpoint marker: %w", err)
 	}
 	f.blank, f.marked = true, watch.HubIdentity{}
 	return nil
 }
 
-// errNoMark: what stands at its path is no mark, or not all of one.
-var errNoMark = errors.New("it hasn't the size of one")
+var errNoMark = errors.New("marker file has an unexpected size")
 
-// overwriteMark writes text into the mark that is there.
+// overwriteMarker writes text to the existing marker without allocating disk space.
 func (f *Writer) overwriteMark(text []byte) (err error) {
 	path := MarkerPath(filepath.Dir(f.path), f.header.Proxy)
 	out, err := f.disk.OpenFile(path, os.O_WRONLY)
@@ -79,7 +81,7 @@ func (f *Writer) overwriteMark(text []byte) (err error) {
 	} else if size != markSize || len(text) > markSize {
 		return errNoMark
 	}
-	f.blank, f.marked = false, watch.HubIdentity{} // It is so until all is written.
+	f.blank, f.marked = false, watch.HubIdentity{} // The content is unknown until the write completes.
 	if _, err := out.Write(padded(text)); err != nil {
 		return err
 	}
@@ -90,12 +92,10 @@ func padded(text []byte) []byte {
 	return append(text, bytes.Repeat([]byte(" "), markSize-len(text))...)
 }
 
-// makeMark makes a blank one.
 func (f *Writer) makeMark() error {
 	return replaceFile(f.disk, MarkerPath(filepath.Dir(f.path), f.header.Proxy), padded(nil), Synced)
 }
 
-// removeMark takes it away; the file is gone.
 func (f *Writer) removeMark() error {
 	f.blank, f.marked = false, watch.HubIdentity{}
 	err := f.disk.Remove(MarkerPath(filepath.Dir(f.path), f.header.Proxy))
@@ -105,7 +105,7 @@ func (f *Writer) removeMark() error {
 	return err
 }
 
-// readMark returns what a mark holds; nil: it is blank, or there is none.
+// readMarker returns nil if the marker is blank or does not exist.
 func readMark(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
 	path := MarkerPath(dir, proxy)
 	b, err := disk.ReadFile(path)
@@ -113,14 +113,14 @@ func readMark(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading the mark beside the last-good file: %w", err)
+		return nil, fmt.Errorf("reading checkpoint marker: %w", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 {
 		return nil, nil
 	}
 	m := &watch.HubIdentity{}
 	if err := json.Unmarshal(b, m); err != nil {
-		return nil, fmt.Errorf("reading %s, which stands beside the last-good file: %w", path, err)
+		return nil, fmt.Errorf("decoding checkpoint marker %s: %w", path, err)
 	}
 	return m, nil
 }

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Whatever stands beside the last-good file: it is read or refused, and what is read is written and read again the same.
+// FuzzMarkerAndHealth checks that any accepted marker or health file round-trips.
 func FuzzBesideTheLastGoodFile(f *testing.F) {
 	dir := f.TempDir()
 	written := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
@@ -35,21 +35,21 @@ func FuzzBesideTheLastGoodFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		dir := t.TempDir()
 		file := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
-		for _, path := range []string{MarkerPath(dir, "edge-1"), HealthPath(dir, "edge-1"), filepath.Join(dir, "edge-1.last-good")} {
+		for _, path := range []string{MarkerPath(dir, "edge-1"), HealthPath(dir, "edge-1"), filepath.Join(dir, "edge-1.checkpoint")} {
 			if err := os.WriteFile(path, text, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
 		mark, err := readMark(OS{}, dir, "edge-1")
 		if err != nil && mark != nil {
-			t.Fatalf("%v, and %+v", err, mark)
+			t.Fatalf("got error %v together with result %+v", err, mark)
 		}
 		if mark != nil {
 			if err := file.makeMark(); err != nil {
 				t.Fatal(err)
 			}
 			file.memory = *mark
-			if err := file.WriteMarker(); err == nil { // else it is larger than a mark is
+			if err := file.WriteMarker(); err == nil { // It fails if the identity exceeds the marker's size.
 				again, err := readMark(OS{}, dir, "edge-1")
 				if err != nil || again == nil && *mark != (watch.HubIdentity{}) || again != nil && *again != *mark {
 					t.Fatalf("read %+v, then %+v, %v", mark, again, err)
@@ -58,7 +58,7 @@ func FuzzBesideTheLastGoodFile(f *testing.F) {
 		}
 		found, err := ReadHealth(OS{}, dir, "edge-1")
 		if err != nil && found != nil {
-			t.Fatalf("%v, and %+v", err, found)
+			t.Fatalf("got error %v together with result %+v", err, found)
 		}
 		if err != nil {
 			return
@@ -75,7 +75,8 @@ func FuzzBesideTheLastGoodFile(f *testing.F) {
 	})
 }
 
-// A mark is written in place, counts while it isn't blank, and goes with the file.
+// A marker overrides the checkpoint's identity until the next write, and is removed with the
+// checkpoint.
 func TestAMark(t *testing.T) {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
@@ -84,10 +85,10 @@ func TestAMark(t *testing.T) {
 	holds := func(want watch.HubIdentity) {
 		t.Helper()
 		if g, err := Read(OS{}, dir, "edge-1"); err != nil || g.Hub != want {
-			t.Errorf("it holds %+v, %v; want %+v", g.Hub, err, want)
+			t.Errorf("identity = %+v, %v; want %+v", g.Hub, err, want)
 		}
 		if s, err := os.Stat(MarkerPath(dir, "edge-1")); err != nil || s.Size() != markSize {
-			t.Errorf("the mark: %v, %v", s, err)
+			t.Errorf("marker is missing or has the wrong size: %v, %v", s, err)
 		}
 	}
 	write := func() {
@@ -111,7 +112,7 @@ func TestAMark(t *testing.T) {
 	f.SetIdentity(same)
 	write()
 	holds(same)
-	// The next process's first write lets the file count, too.
+	// The first write of a new process also clears the marker.
 	f.SetIdentity(changed)
 	mark()
 	f = NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
@@ -122,15 +123,15 @@ func TestAMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	if g, err := Read(OS{}, dir, "edge-1"); err == nil {
-		t.Errorf("a damaged mark is passed over: %+v", g.Hub)
+		t.Errorf("Read ignored a corrupted marker: %+v", g.Hub)
 	}
 	if err := f.Remove(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(MarkerPath(dir, "edge-1")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the mark of a file that is gone: %v", err)
+		t.Errorf("marker after Remove: got %v, want ErrNotExist", err)
 	}
-	// Without a file there is nothing that it could be instead of.
+	// Without a checkpoint, WriteMarker does nothing.
 	f.SetIdentity(changed)
 	mark()
 	if _, err := readMark(OS{}, dir, "edge-1"); err != nil {

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/hotrestart/wire"
 )
 
-// Listener are those that want to take over.
+// Listener accepts connections on the hot restart socket. A nil Listener accepts none.
 type Listener struct {
 	listener *wire.Listener
 	arrived  chan *wire.Conn
@@ -23,7 +23,7 @@ type Listener struct {
 func (p *Process) Listen() *Listener {
 	l, err := wire.Listen(p.StateDir, SocketName(p.Name))
 	if err != nil {
-		p.Logger.Error("the next process can't take over: it will have to wait until this one has stopped", "err", err)
+		p.Logger.Error("failed to listen on the hot restart socket; stop this process before starting a new one", "err", err)
 		return nil
 	}
 	s := &Listener{listener: l, arrived: make(chan *wire.Conn), done: make(chan struct{})}
@@ -44,7 +44,7 @@ func (p *Process) Listen() *Listener {
 	return s
 }
 
-// Close lets nobody come any more.
+// Close stops accepting connections.
 func (s *Listener) Close() {
 	if s != nil {
 		close(s.done)
@@ -52,7 +52,7 @@ func (s *Listener) Close() {
 	}
 }
 
-// chan is nil, on which nobody ever arrives, where s is.
+// Conns returns the channel of accepted connections, or nil if s is nil.
 func (s *Listener) Conns() chan *wire.Conn {
 	if s == nil {
 		return nil
@@ -60,7 +60,8 @@ func (s *Listener) Conns() chan *wire.Conn {
 	return s.arrived
 }
 
-// Handshake hears who has come: a successor, or somebody who wants this proxy to leave. It answers a wrong one, and returns why it is.
+// Handshake reads the first message of a hot restart or decommission request. If the request is not
+// acceptable, it sends a rejection and returns an error.
 func (p *Process) Handshake(ctx context.Context, c *wire.Conn, rejectDecommission func(context.Context, Message) string) (Message, error) {
 	c.SetDeadline(time.Now().Add(StepTimeout))
 	hello, files, err := Receive(c)
@@ -75,22 +76,22 @@ func (p *Process) Handshake(ctx context.Context, c *wire.Conn, rejectDecommissio
 			return hello, nil
 		}
 	case hello.Step != StepHello:
-		return hello, fmt.Errorf("got %q, wanted %q", hello.Step, StepHello)
+		return hello, fmt.Errorf("got message %q, want %q", hello.Step, StepHello)
 	case !inside:
-		because = "its data plane hands nothing over: stop it, then start the next one"
+		because = "the data plane does not support hot restarts; stop the running process first"
 	case hello.Version != ProtocolVersion:
-		because = fmt.Sprintf("it hands over in version %d, not %d", ProtocolVersion, hello.Version)
+		because = fmt.Sprintf("the running process uses hot restart protocol version %d, not %d", ProtocolVersion, hello.Version)
 	case hello.Proxy != p.Name || hello.Pool != p.Pool:
-		because = fmt.Sprintf("it is proxy %s of pool %s, not %s of %s", p.Name, p.Pool, hello.Proxy, hello.Pool)
+		because = fmt.Sprintf("the running process is proxy %s in pool %s, not %s in pool %s", p.Name, p.Pool, hello.Proxy, hello.Pool)
 	case hello.Dataplane != p.Dataplane.Name():
-		because = fmt.Sprintf("its data plane is %s, not %s", p.Dataplane.Name(), hello.Dataplane)
+		because = fmt.Sprintf("the running process uses data plane %s, not %s", p.Dataplane.Name(), hello.Dataplane)
 	default:
-		p.Logger.Info("a successor has come", "boot", hello.Boot, "version", hello.Version)
+		p.Logger.Info("new process requested a hot restart", "instanceID", hello.Boot, "version", hello.Version)
 		return hello, nil
 	}
 	c.SetDeadline(time.Now().Add(StepTimeout))
 	c.Send(Message{Step: StepRefused, Reason: because})
-	return hello, fmt.Errorf("%s is refused: %s", hello.Step, because)
+	return hello, fmt.Errorf("rejected %s request: %s", hello.Step, because)
 }
 
 // Snapshot is the state of the old process while its loop and reporter are paused.
@@ -102,23 +103,23 @@ type Snapshot struct {
 	Unhealthy []lb.Probe
 }
 
-// HandOver gives a successor everything, while loop and writers stand still: for handWithin at most. After an error they
-// may go on as before.
+// HandOver passes the listeners and UDP flows to the new process within HandoverTimeout. The loop
+// and the reporter must be paused. After an error, the caller can resume serving.
 func (p *Process) HandOver(c *wire.Conn, dp dataplane.Heritable, s Snapshot) error {
 	if !s.Persisted {
-		c.Send(Message{Step: StepRefused, Reason: "its last-good file can't be written"})
-		return fmt.Errorf("handing over: what is served can't be filed")
+		c.Send(Message{Step: StepRefused, Reason: "the running process cannot write its checkpoint"})
+		return fmt.Errorf("cannot write the checkpoint for the new process")
 	}
 	listeners := dp.Listeners()
 	c.SetDeadline(time.Now().Add(HandoverTimeout))
 	if err := sendParts(c, stepListeners, listeners); err != nil {
-		return fmt.Errorf("handing over listeners: %w", err)
+		return fmt.Errorf("sending listeners to the new process: %w", err)
 	}
 	if err := c.Send(Message{Step: StepHanded, Serves: s.Serving, Unhealthy: s.Unhealthy}); err != nil {
-		return fmt.Errorf("handing over listeners: %w", err)
+		return fmt.Errorf("sending listeners to the new process: %w", err)
 	}
 	if _, err := Expect(c, StepReady); err != nil {
-		return fmt.Errorf("waiting for the successor: %w", err)
+		return fmt.Errorf("waiting for the new process: %w", err)
 	}
 	flows := dp.Suspend()
 	err := sendParts(c, stepFlows, flows)
@@ -130,14 +131,15 @@ func (p *Process) HandOver(c *wire.Conn, dp dataplane.Heritable, s Snapshot) err
 	}
 	if err != nil {
 		dp.Resume()
-		return fmt.Errorf("handing over flows: %w", err)
+		return fmt.Errorf("sending UDP flows to the new process: %w", err)
 	}
 	dp.Yield()
-	p.Logger.Info("handed over", "sockets", len(listeners), "flows", len(flows))
+	p.Logger.Info("transferred sockets to the new process", "sockets", len(listeners), "flows", len(flows))
 	return nil
 }
 
-// ReportOpen says what is open until nothing is, ctx ends, or the successor has. It returns true if nothing is.
+// ReportOpen sends the counts of open connections to the new process whenever they change. It
+// returns true when none remain, or false when ctx is done.
 func ReportOpen(ctx context.Context, c *wire.Conn, dp dataplane.Heritable) bool {
 	var told dataplane.Open
 	heard := true
@@ -162,8 +164,8 @@ func ReportOpen(ctx context.Context, c *wire.Conn, dp dataplane.Heritable) bool 
 	}
 }
 
-// TransferLock tells the successor that it serves alone, and hands it the lock: between this process and it there is no
-// moment at which a third one could have that.
+// TransferLock completes the hot restart. It passes the lock's file descriptor to the new process,
+// so that no third process can acquire the lock in between.
 func (p *Process) TransferLock(c *wire.Conn, dp dataplane.Heritable, held *os.File) {
 	open := dp.Open()
 	m, files := Message{Step: StepYours, Open: &open}, []int(nil)
@@ -172,15 +174,15 @@ func (p *Process) TransferLock(c *wire.Conn, dp dataplane.Heritable, held *os.Fi
 	}
 	c.SetDeadline(time.Now().Add(StepTimeout))
 	if err := c.Send(m, files...); err != nil {
-		p.Logger.Error("the successor has died", "err", err)
+		p.Logger.Error("failed to transfer the state directory lock; the new process has probably exited", "err", err)
 	}
 }
 
-// Reject tells one who wants to take over that it can't.
+// Reject turns down a request that arrives during decommissioning, and closes c.
 func Reject(c *wire.Conn) {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(StepTimeout))
 	if _, _, err := Receive(c); err == nil {
-		c.Send(Message{Step: StepRefused, Reason: "this process leaves; start the next one when it has ended"})
+		c.Send(Message{Step: StepRefused, Reason: "the proxy is being decommissioned; retry after its process has exited"})
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrLocked: another process has the state directory's file.
-var ErrLocked = errors.New("another process runs under this name and state directory")
+// ErrLocked is returned when another process holds the lock.
+var ErrLocked = errors.New("another proxy process is running with the same name and state directory")
 
-// Lock makes this process the only one that writes the last-good file, and reports. It lasts
-// until the file that it returns is closed, at the latest with the process.
+// Lock acquires the exclusive right to write the proxy's checkpoint and status. The lock is
+// released when the returned file is closed or the process exits.
 func Lock(ctx context.Context, dir, proxy string, within time.Duration) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("making the state directory: %w", err)
+		return nil, fmt.Errorf("creating the state directory: %w", err)
 	}
 	f, err := os.OpenFile(LockFile(dir, proxy), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

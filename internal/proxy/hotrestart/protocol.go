@@ -12,35 +12,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A planned restart: the successor is started beside the running process, with
-// the same name and state directory, and takes over through a unix socket there.
+// In a hot restart, a new process starts with the same name and state directory as the old one, and
+// connects to a Unix socket in that directory:
 //
-//	successor                          running process
-//	hello ────────────────────────────▶ holds its loop, stops its writers, files what it serves
-//	listeners, handed ◀──────────────── (it goes on to accept clients)
-//	reads the file, Apply, ready ─────▶ suspends datagrams
-//	flows, flowed ◀────────────────────
-//	adopts, serving ──────────────────▶ yields: closes its listeners
-//	yours, the lock ◀────────────────── follows the hub, says nothing to it
-//	writes, listens here                until the last of its connections has ended,
-//	merges ◀──── open, again and again  and says here what is open
+//	new process                     old process
+//	hello ────────────────────────▶ pauses its loop and flushes the checkpoint
+//	◀── listeners, listenersDone    keeps accepting connections
+//	applies the checkpoint; ready ▶ suspends UDP forwarding
+//	◀── flows, flowsDone
+//	adopts the flows; serving ────▶ closes its listeners
+//	◀── complete (with the lock)    keeps watching the hub, but no longer writes
+//	◀── connections                 repeated until its last connection closes
 //
-// If it breaks before `yours`, or isn't serving in handWithin, the running process goes on as if nothing had been.
+// If the new process fails or does not send "serving" within HandoverTimeout, the old one resumes.
 
-// ProtocolVersion changes when the two sides' words do.
-const ProtocolVersion = 2
+// ProtocolVersion must be incremented when the messages change incompatibly.
+const ProtocolVersion = 3
 
 const (
-	// StepTimeout bounds a step that nobody stands still for.
+	// StepTimeout is the default deadline for sending or receiving a message.
 	StepTimeout = 10 * time.Second
-	// HandoverTimeout bounds how long the running process stands still, the successor's first Apply included. With the age
-	// that its Lease has by then it stays well below the time after which a proxy counts as silent.
+	// HandoverTimeout limits how long the old process pauses, including the new process's first
+	// Apply. It is short enough that the Lease does not expire during the pause.
 	HandoverTimeout = 15 * time.Second
-	// RetryDelay is how long a process goes on after a successor failed before it stands still for another.
+	// RetryDelay is the minimum time between a failed hot restart and the next attempt.
 	RetryDelay = time.Second
-	// PollInterval is how often what is open is counted.
+	// PollInterval is how often open connections are counted.
 	PollInterval = 200 * time.Millisecond
-	// LockTimeout is how long the lock may take that another process is about to let go of.
+	// LockTimeout is how long to wait for another process to release the lock.
 	LockTimeout = 5 * time.Second
 )
 
@@ -53,73 +52,81 @@ type Process struct {
 	Logger    *slog.Logger
 }
 
-// Step names a message.
+// Step is the type of a Message.
 type Step string
 
 const (
 	StepHello     Step = "hello"
-	StepRefused   Step = "refused"
+	StepRefused   Step = "rejected"
 	stepListeners Step = "listeners"
-	StepHanded    Step = "handed"
+	StepHanded    Step = "listenersDone"
 	StepReady     Step = "ready"
 	stepFlows     Step = "flows"
-	stepFlowed    Step = "flowed"
+	stepFlowed    Step = "flowsDone"
 	stepServing   Step = "serving"
-	StepYours     Step = "yours"
-	StepOpen      Step = "open"
-	StepLeave     Step = "leave"
-	StepLeft      Step = "left"
+	StepYours     Step = "complete"
+	StepOpen      Step = "connections"
+	StepLeave     Step = "decommission"
+	StepLeft      Step = "decommissioned"
 )
 
-// Message is all that is said; which fields count depends on the step.
+// Message is a protocol message. Step determines which fields are set.
 type Message struct {
 	Step Step `json:"step"`
-	// hello
+	// These fields identify the new process in StepHello.
 	Version   int    `json:"version,omitempty"`
 	Proxy     string `json:"proxy,omitempty"`
 	Pool      string `json:"pool,omitempty"`
 	Dataplane string `json:"dataplane,omitempty"`
-	Boot      string `json:"boot,omitempty"`
-	// refused; left: why it is not known to have left
-	Reason string `json:"because,omitempty"`
-	// listeners, flows: what the files are that come along; yours: the lock, if there is one
-	Parts []string `json:"parts,omitempty"`
-	// handed: Serves: there is a file to serve; Unhealthy: what must not be tried on clients
-	Serves    bool       `json:"serves,omitempty"`
+	Boot      string `json:"instanceID,omitempty"`
+	// Reason is the error message in StepRejected and StepDecommissioned.
+	Reason string `json:"reason,omitempty"`
+	// Files describes each attached file descriptor: a listener, a UDP flow or the lock.
+	Parts []string `json:"files,omitempty"`
+	// Serving and Unhealthy carry the old process's Snapshot in StepListenersDone.
+	Serves    bool       `json:"serving,omitempty"`
 	Unhealthy []lb.Probe `json:"unhealthy,omitempty"`
-	// yours, open
-	Open *dataplane.Open `json:"open,omitempty"`
-	// leave: how long what is open may run on, and whether the hub need not be told; open: how much it is
+	// Open holds the old process's connection counts in StepComplete and StepConnections.
+	Open *dataplane.Open `json:"connections,omitempty"`
+	// Timeout and Force are the options of StepDecommission. Count is the number of open connections
+	// during decommissioning.
 	Timeout time.Duration `json:"timeout,omitempty"`
 	Force   bool          `json:"force,omitempty"`
 	Count   int64         `json:"count,omitempty"`
 }
 
+// LockFile returns the path of a proxy's lock file.
 func LockFile(dir, proxy string) string { return filepath.Join(dir, proxy+".lock") }
-func SocketName(proxy string) string    { return proxy + ".handover" }
+
+// SocketName returns the file name of a proxy's hot restart socket.
+func SocketName(proxy string) string { return proxy + ".sock" }
+
+// Receive reads one message and its file descriptors, which the caller must close.
 func Receive(c *wire.Conn) (Message, []int, error) {
 	var m Message
 	files, err := c.Receive(&m, func() int { return len(m.Parts) })
 	return m, files, err
 }
 
-// Expect receives one message of that step.
+// Expect receives one message and fails unless it has the given step.
 func Expect(c *wire.Conn, want Step) (Message, error) {
 	m, files, err := expectFiles(c, want)
 	CloseFiles(files)
 	return m, err
 }
 
-// expectFiles is expect for a message with files, which the caller gets.
+// expectFiles is like Expect, but also returns the attached file descriptors, which the caller must
+// close.
 func expectFiles(c *wire.Conn, want Step) (Message, []int, error) {
 	m, files, err := Receive(c)
 	if err == nil && m.Step != want {
 		CloseFiles(files)
-		return m, nil, fmt.Errorf("got %q (%s), wanted %q", m.Step, m.Reason, want)
+		return m, nil, fmt.Errorf("got message %q (%s), want %q", m.Step, m.Reason, want)
 	}
 	return m, files, err
 }
 
+// CloseFiles closes file descriptors and ignores errors.
 func CloseFiles(fds []int) {
 	for _, fd := range fds {
 		unix.Close(fd)
@@ -143,7 +150,8 @@ func sendParts(c *wire.Conn, as Step, parts []dataplane.Part) error {
 	return nil
 }
 
-// receiveParts takes messages of one step until one of another, which it returns.
+// receiveSockets collects the sockets from consecutive messages with the given step. It also
+// returns the first message with a different step.
 func receiveParts(c *wire.Conn, of Step) (parts []dataplane.Part, last Message, err error) {
 	for {
 		m, files, err := Receive(c)

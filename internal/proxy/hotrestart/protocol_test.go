@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openFiles counts this process's.
+// openFiles returns the number of open file descriptors in this process.
 func openFiles(t testing.TB) int {
 	all, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -20,16 +20,16 @@ func openFiles(t testing.TB) int {
 	return len(all)
 }
 
-// Whatever the other process says: what is received is as many files as parts, and no file is left open.
+// FuzzHandover checks that arbitrary input yields only valid file descriptors and leaks none.
 func FuzzHandover(f *testing.F) {
 	said := func(body string) []byte {
 		return append([]byte{0, 0, byte(len(body) >> 8), byte(len(body))}, body...)
 	}
 	f.Add([]byte{}, uint8(0))
 	f.Add([]byte{255, 255, 255, 255, '{'}, uint8(1))
-	f.Add(append(said(`{"step":"listeners","parts":["a","b"]}`), said(`{"step":"handed","serves":true,"unhealthy":[{}]}`)...), uint8(2))
-	f.Add(append(said(`{"step":"listeners","parts":["a","b"]}`), said(`{"step":"yours","parts":["x"],"open":{"Members":[{}]}}`)...), uint8(3))
-	f.Add(said(`{"step":"listeners","parts":["a","b","c"]}`), uint8(2))
+	f.Add(append(said(`{"step":"listeners","files":["a","b"]}`), said(`{"step":"listenersDone","serving":true,"unhealthy":[{}]}`)...), uint8(2))
+	f.Add(append(said(`{"step":"listeners","files":["a","b"]}`), said(`{"step":"complete","files":["x"],"connections":{"Targets":[{}]}}`)...), uint8(3))
+	f.Add(said(`{"step":"listeners","files":["a","b","c"]}`), uint8(2))
 	f.Add(said(`{"step":7}`), uint8(1))
 	f.Add(said(`null`), uint8(1))
 	dir := f.TempDir()
@@ -42,7 +42,7 @@ func FuzzHandover(f *testing.F) {
 		before := openFiles(t)
 		mustHear(t, l, dir, text, int(files%16))
 		if after := openFiles(t); after != before {
-			t.Fatalf("%d files are open, %d were before", after, before)
+			t.Fatalf("got %d open files, want %d", after, before)
 		}
 	})
 }
@@ -65,27 +65,27 @@ func mustHear(t *testing.T, l *wire.Listener, dir string, text []byte, files int
 	go func() { said <- sayRaw(raw, text, files) }()
 	defer func() {
 		c.Close()
-		<-said // an end that hangs up early is no fault
+		<-said // The send may fail because the receiver closed early.
 	}()
 	parts, last, err := receiveParts(c, stepListeners)
 	defer closeParts(parts)
 	if err != nil && len(parts) > 0 {
-		t.Fatalf("%v, and %d parts", err, len(parts))
+		t.Fatalf("got error %v together with %d sockets", err, len(parts))
 	}
 	if err == nil && last.Step == stepListeners {
-		t.Fatalf("it ended with %+v", last)
+		t.Fatalf("last message = %+v, want a different step", last)
 	}
 	for _, p := range parts {
 		if p.FD <= 0 {
-			t.Fatalf("%+v is no file", p)
+			t.Fatalf("invalid file descriptor in %+v", p)
 		}
 	}
 	if health := lb.HealthWithUnhealthy(last.Unhealthy); (len(health) == 0) != (len(last.Unhealthy) == 0) || len(health.Unhealthy()) > len(last.Unhealthy) {
-		t.Fatalf("of %v is made %v", last.Unhealthy, health)
+		t.Fatalf("unexpected HealthWithUnhealthy(%v) = %v", last.Unhealthy, health)
 	}
 }
 
-// sayRaw sends text, with files beside its first byte, and ends.
+// sendRaw sends text with the given number of file descriptors, and closes c.
 func sayRaw(c *net.UnixConn, text []byte, files int) error {
 	defer c.Close()
 	if len(text) == 0 {

@@ -16,25 +16,25 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/hotrestart/wire"
 )
 
-// OldProcess is the running process, as its successor sees it.
+// OldProcess is the new process's handle to the process that it replaces.
 type OldProcess struct {
 	Conn *wire.Conn
 	dp   dataplane.Heritable
-	// handed is what it said it hands over; nil Serves: it is ending by itself, or serves nothing.
+	// snapshot is the StepListenersDone message.
 	handed Message
-	// over: nothing is handed over but what is still open.
+	// draining holds the connection counts if the old process was already shutting down. No sockets
+	// are transferred in that case.
 	over *dataplane.Open
-	// Done is closed when it has nothing open any more.
+	// Done is closed when the old process has no connections left.
 	Done chan struct{}
 }
 
 // Unhealthy returns the probes that were failing in the old process.
 func (b *OldProcess) Unhealthy() []lb.Probe { return b.handed.Unhealthy }
 
-// errNobody: there is no process to take over from.
-var errNobody = errors.New("nobody hands over")
+var errNobody = errors.New("no process is listening on the hot restart socket")
 
-// meet asks the running process for all it has; errNobody: there is none.
+// connect requests the old process's listeners. It returns errNoOldProcess if none is running.
 func (p *Process) meet(ctx context.Context, dp dataplane.Heritable) (*OldProcess, error) {
 	dialling, cancel := context.WithTimeout(ctx, StepTimeout)
 	defer cancel()
@@ -52,13 +52,13 @@ func (p *Process) meet(ctx context.Context, dp dataplane.Heritable) (*OldProcess
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 			return nil, errNobody
 		}
-		return nil, fmt.Errorf("taking over: %w", err)
+		return nil, fmt.Errorf("hot restart: %w", err)
 	}
 	return before, nil
 }
 
 func (b *OldProcess) inherit(p *Process) error {
-	b.Conn.SetDeadline(time.Now().Add(StepTimeout + 2*HandoverTimeout)) // it may be in an Apply, or hand over to another
+	b.Conn.SetDeadline(time.Now().Add(StepTimeout + 2*HandoverTimeout)) // The old process may be busy with an Apply or another hot restart.
 	if err := b.Conn.Send(Message{
 		Step: StepHello, Version: ProtocolVersion, Proxy: p.Name, Pool: p.Pool, Dataplane: p.Dataplane.Name(), Boot: p.InstanceID,
 	}); err != nil {
@@ -79,11 +79,11 @@ func (b *OldProcess) inherit(p *Process) error {
 		return nil
 	}
 	closeParts(parts)
-	return fmt.Errorf("the running process refuses: %s", last.Reason)
+	return fmt.Errorf("rejected by the running process: %s", last.Reason)
 }
 
-// finish takes the rest over once the first Program is applied. do runs a function between two Applies; false: it can't
-// any more. held is the lock, nil if the predecessor had none.
+// finish receives the UDP flows and the lock, if any, after the first Apply. do runs a function
+// between two Applies, and returns false if the loop has stopped.
 func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.Open, held *os.File, err error) {
 	b.Conn.SetDeadline(time.Now().Add(StepTimeout))
 	if err := b.Conn.Send(Message{Step: StepReady}); err != nil {
@@ -95,7 +95,7 @@ func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.Open, held *o
 	}
 	if last.Step != stepFlowed {
 		closeParts(flows)
-		return nil, nil, fmt.Errorf("got %q (%s), wanted %q", last.Step, last.Reason, stepFlowed)
+		return nil, nil, fmt.Errorf("got message %q (%s), want %q", last.Step, last.Reason, stepFlowed)
 	}
 	if !do(func() { b.dp.Adopt(flows) }) {
 		closeParts(flows)
@@ -113,7 +113,8 @@ func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.Open, held *o
 	return yours.Open, held, err
 }
 
-// follow tells the data plane what the predecessor has open, until it has ended. While it is silent its last word counts.
+// trackConnections passes the old process's connection counts to the data plane until that process
+// exits.
 func (b *OldProcess) follow(open *dataplane.Open) {
 	defer close(b.Done)
 	defer b.Conn.Close()
@@ -129,18 +130,19 @@ func (b *OldProcess) follow(open *dataplane.Open) {
 	}
 }
 
-// lock is lock, but for a directory that can't be used at all: that must keep nobody from serving.
+// lock is like Lock, but only logs an error if the directory is unusable, so that the proxy can
+// still serve.
 func (p *Process) lock(ctx context.Context, within time.Duration) (*os.File, error) {
 	held, err := Lock(ctx, p.StateDir, p.Name, within)
 	if err == nil || errors.Is(err, ErrLocked) || ctx.Err() != nil {
 		return held, err
 	}
-	p.Logger.Error("state directory can't be locked; nobody may run beside this process under the same name", "err", err)
+	p.Logger.Error("failed to lock the state directory; make sure that no other process runs with the same --name", "err", err)
 	return nil, nil
 }
 
-// Start makes this process the one that serves, alone or after a predecessor. A process that
-// takes over gets the lock later, from the predecessor: nobody can come between.
+// Start begins a hot restart if another process is running, and otherwise acquires the lock. In a
+// hot restart, TakeOver returns the lock later.
 func (p *Process) Start(ctx context.Context) (before *OldProcess, held *os.File, err error) {
 	if p.StateDir == "" {
 		return nil, nil, nil
@@ -158,14 +160,14 @@ func (p *Process) Start(ctx context.Context) (before *OldProcess, held *os.File,
 		refused := err
 		if held, err = p.lock(ctx, 0); err == nil {
 			if !errors.Is(refused, errNobody) {
-				p.Logger.Warn("the process before this one hands nothing over, and is gone", "err", refused)
+				p.Logger.Warn("the old process exited without completing the hot restart; starting normally", "err", refused)
 			}
 			return nil, held, nil
 		}
 		if !errors.Is(err, ErrLocked) || !errors.Is(refused, errNobody) || time.Now().After(until) {
-			return nil, nil, fmt.Errorf("%w: stop it, or give this one its own --name (%w)", err, refused)
+			return nil, nil, fmt.Errorf("%w; stop it or use a different --name (%w)", err, refused)
 		}
-		select { // It starts, or ends, just now.
+		select { // The process that holds the lock is starting or exiting.
 		case <-ctx.Done():
 			return nil, nil, context.Cause(ctx)
 		case <-time.After(50 * time.Millisecond):
@@ -173,8 +175,8 @@ func (p *Process) Start(ctx context.Context) (before *OldProcess, held *os.File,
 	}
 }
 
-// TakeOver takes over what runs from before, and the right to write. applied is closed once the
-// checkpoint is applied, and is nil if there is no checkpoint. do runs a function between two Applies.
+// TakeOver completes a hot restart and returns the lock. applied is closed once the checkpoint is
+// applied, and is nil if there is no checkpoint. do runs a function between two Applies.
 func (p *Process) TakeOver(ctx context.Context, before *OldProcess, applied <-chan struct{}, do func(context.Context, func()) bool) (*os.File, error) {
 	open := before.over
 	var held *os.File
@@ -182,12 +184,12 @@ func (p *Process) TakeOver(ctx context.Context, before *OldProcess, applied <-ch
 	if open == nil {
 		if before.handed.Serves {
 			if applied == nil {
-				return nil, errors.New("taking over: there is no last-good file that this process can serve")
+				return nil, errors.New("hot restart: the old process's checkpoint is missing or unusable")
 			}
 			select {
 			case <-applied:
 			case <-time.After(HandoverTimeout):
-				return nil, fmt.Errorf("taking over: what the file has is not applied within %v", HandoverTimeout)
+				return nil, fmt.Errorf("hot restart: the checkpoint was not applied within %v", HandoverTimeout)
 			case <-ctx.Done():
 				return nil, context.Cause(ctx)
 			}
@@ -198,18 +200,18 @@ func (p *Process) TakeOver(ctx context.Context, before *OldProcess, applied <-ch
 		open = &dataplane.Open{}
 	}
 	before.dp.Remain(*open)
-	if held == nil { // If it was cut short the lock says who serves: the predecessor, or nobody else.
+	if held == nil { // If the exchange was interrupted, the lock decides which process serves.
 		var err error
 		if held, err = p.lock(ctx, LockTimeout); err != nil {
 			return nil, errors.Join(err, broken)
 		}
 	}
 	if broken != nil {
-		p.Logger.Error("the process before this one has died while it handed over", "err", broken)
+		p.Logger.Error("the old process exited during the hot restart", "err", broken)
 		open = nil
-		do(ctx, func() { before.dp.Adopt(nil) }) // What waited for its flows waits no longer.
+		do(ctx, func() { before.dp.Adopt(nil) }) // Unblock the UDP sockets that are waiting for flows.
 	}
-	p.Logger.Info("taken over")
+	p.Logger.Info("hot restart completed")
 	go before.follow(open)
 	return held, nil
 }

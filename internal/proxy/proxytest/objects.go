@@ -16,7 +16,7 @@ func Class() *v1alpha1.LoadBalancerClass {
 	}
 }
 
-// LoadBalancer and its address, in a namespace.
+// LoadBalancer returns a LoadBalancer and the Address that is allocated to it.
 func LoadBalancer(namespace, name, address string) (*clusterv1.LoadBalancer, *v1alpha1.Address) {
 	return &clusterv1.LoadBalancer{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(namespace + name), Generation: 1},
@@ -40,9 +40,7 @@ func TargetGroup(namespace string, targets ...v1alpha1.Target) *v1alpha1.TargetG
 	}
 }
 
-// A hub that is not the one that it was.
-
-// Tenant is one with a namespace of its name, in an epoch of the hub, and of its agent.
+// Tenant returns a Tenant with the given status.hubEpoch and status.agentEpoch.
 func Tenant(name string, hub, agent int64) *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: "t", Generation: 1},
@@ -51,8 +49,7 @@ func Tenant(name string, hub, agent int64) *v1alpha1.Tenant {
 	}
 }
 
-// What is gone while the ledger still grants its address was lost, not deleted.
-
+// WithPhase returns a copy of a with the given phase and the next generation.
 func WithPhase(a *v1alpha1.Address, phase v1alpha1.AddressPhase) *v1alpha1.Address {
 	a = a.DeepCopy()
 	a.Spec.Phase = phase
@@ -60,7 +57,7 @@ func WithPhase(a *v1alpha1.Address, phase v1alpha1.AddressPhase) *v1alpha1.Addre
 	return a
 }
 
-// OnHosts are a LoadBalancer and its port on the addresses of all hosts.
+// OnHosts returns a LoadBalancer and an Address that allocates one port on every proxy host.
 func OnHosts(namespace, name string, port int32) (*clusterv1.LoadBalancer, *v1alpha1.Address) {
 	l, a := LoadBalancer(namespace, name, fmt.Sprintf("hosts-edge.ipv4.tcp.%d", port))
 	l.Spec.Ports[0].Port = port

@@ -28,37 +28,40 @@ const (
 	InSync
 )
 
-// catchUp is the part of a picture that is not shown yet.
+// resyncState tracks the hub's objects that are not yet in effect.
 //
-// At the start it is the whole hub, until each resource was listed and confirmed. When the hub has changed, what is shown
-// freezes. Then
+// At startup, all objects wait until every kind is listed. After a hub restore or replacement, the
+// effective objects are frozen and then resynchronize as follows:
 //
-//   - an Address follows the hub as soon as that grants it to the LoadBalancers that are shown for it, and to no others;
-//   - a Tenant's namespace thaws once all its Addresses do, and its agent has written everything again, in an epoch above the
-//     one that was adopted before the freeze, or when the ledger grants it nothing any more. One of no Tenant thaws with its
-//     Addresses, and one that is new with the ledger;
-//   - a Tenant thaws with its namespace, and a class with the last namespace in which a LoadBalancer of it is served: an older copy
-//     may suspend or forbid what is allowed since;
-//   - the ledger has thawed once it grants all that is served. Before, nothing is proven of anything, and nothing new is served.
+//   - An Address resyncs when the hub allocates it to exactly the LoadBalancers that the proxy
+//     serves on it.
+//   - A Tenant's namespace resyncs after its Addresses, once its agent has rewritten everything in
+//     a newer epoch or it has no allocations left. Other namespaces resync with their Addresses.
+//   - A Tenant resyncs with its namespace, and a class with the last namespace that uses it,
+//     because a backup may forbid something that has been allowed since.
+//
+// Until the hub has allocated every served address, the proxy acknowledges nothing and serves no
+// new addresses or namespaces.
 type catchUp struct {
 	phase Phase
 	era   int
-	// heard holds the hub's objects until the phase is InSync.
+	// observed holds the hub's objects until the phase is InSync.
 	heard watch.Objects
-	// frozen is how the hub has changed; nil: it is the one that is shown.
+	// frozen describes the hub restore or replacement, or is nil if there was none.
 	frozen *watch.HubChange
-	// still are the namespaces that have not thawed, thawed those that have; nil before the hub was listed.
+	// pending and resynced are the namespaces before and after their resync. Both are nil while
+	// listing.
 	still, thawed map[string]bool
 	disputed
-	// state is what is said of it, made anew when it changes.
+	// state is the snapshot that Frozen returns. It is replaced on every change.
 	state *Frozen
 }
 
-// Frozen is what a proxy has to say whose hub has changed. It is immutable.
+// Frozen describes the progress of a resync after a hub restore or replacement. It is immutable.
 type Frozen struct {
 	watch.HubChange
 	Phase Phase
-	// Claims is what is served against the hub's ledger, by namespace.
+	// Claims lists, by namespace, the served addresses that the hub has not allocated.
 	Claims map[string][]v1alpha1.ServedAddress
 	// Namespaces lists, in order, the namespaces that have not resynchronized yet.
 	Namespaces []string
@@ -79,7 +82,7 @@ func (p *Store) Epoch() int64 { return p.epoch }
 // ResyncedEpoch returns the epoch of the last resync, or 0 if there was none.
 func (p *Store) ResyncedEpoch() int64 { return p.witnessed }
 
-// Apply follows a delivery, and returns what is shown otherwise now.
+// Apply processes an update and returns the resulting changes to the effective objects.
 func (p *Store) Apply(d watch.Update) []watch.Change {
 	var out []watch.Change
 	if d.Generation != p.era || p.phase == Idle {
@@ -88,7 +91,7 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 		}
 		p.catchUp = catchUp{phase: Listing, era: d.Generation, heard: watch.NewObjects(), frozen: d.Frozen}
 		for r := range p.held {
-			clear(p.held[r]) // What is still missing will be found so.
+			clear(p.held[r]) // The resync decides again which objects to retain.
 		}
 		p.witnessed = d.ResyncedEpoch
 		p.describe(false)
@@ -115,7 +118,7 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 	return append(out, p.thaw(d.Changes)...)
 }
 
-// Versions are those up to which all that was delivered is shown; none while it is not.
+// Versions returns v if the proxy may acknowledge those versions, and empty versions otherwise.
 func (p *Store) Versions(v watch.Versions) watch.Versions {
 	if p.phase < ResyncingNamespaces {
 		return watch.Versions{}
@@ -123,7 +126,7 @@ func (p *Store) Versions(v watch.Versions) watch.Versions {
 	return v
 }
 
-// caughtUp shows all that was heard.
+// finishResync puts all observed objects into effect.
 func (p *Store) caughtUp() []watch.Change {
 	all := p.differences(func(watch.Resource, watch.Key) bool { return true })
 	thawed := p.frozen != nil
@@ -135,17 +138,18 @@ func (p *Store) caughtUp() []watch.Change {
 	return out
 }
 
-// Unfreeze lets a frozen picture follow the hub as soon as that is complete: nothing is served by it.
+// Unfreeze makes the Store accept the hub's objects as soon as they are listed. It is for fenced
+// proxies, which have no traffic to protect.
 func (p *Store) Unfreeze() {
 	p.frozen, p.state, p.witnessed = nil, nil, 0
 }
 
-// differences lead from what is shown to what was heard, where in says so.
+// differences returns the changes from the effective to the observed objects that match the filter.
 func (p *Store) differences(in func(watch.Resource, watch.Key) bool) []watch.Change {
 	var out []watch.Change
 	for r := range watch.NumResources {
 		for k, o := range p.heard[r] {
-			// The same generation is not the same content: the hub has another history.
+			// Compare pointers, because a restored hub can reuse a generation for different content.
 			if p.shown[r][k] != o && in(r, k) {
 				out = append(out, watch.Change{Resource: r, Key: k, Object: o})
 			}
@@ -159,7 +163,7 @@ func (p *Store) differences(in func(watch.Resource, watch.Key) bool) []watch.Cha
 	return out
 }
 
-// describe makes state anew if it would say something else. anew: serves is another.
+// updateState replaces p.state if it is out of date.
 func (p *Store) describe(anew bool) {
 	if p.frozen == nil {
 		p.state = nil
@@ -176,18 +180,20 @@ func (p *Store) describe(anew bool) {
 	}
 }
 
-// BlocksAcknowledgement says that nothing that is released or drained may be spoken of: it would be of another hub's objects. f may be nil.
+// BlocksAcknowledgement reports whether the proxy must not confirm releases or drains, because its
+// objects predate the hub change. f may be nil.
 func (f *Frozen) BlocksAcknowledgement() bool { return f != nil && f.Phase < ResyncingNamespaces }
 
-// Describe says what has happened, and what it waits for. In the namespaces that are missing the hub takes no report.
+// Describe returns the message of the HubChanged condition. missing lists the namespaces that do
+// not exist in the hub or are terminating.
 func (f *Frozen) Describe(missing []string) string {
-	says := f.Message + "; what was served is served on, "
+	says := f.Message + "; the proxy is serving its last known configuration "
 	if f.Stale {
-		says += "but for addresses that the ledger grants to others, "
+		says += "(except reallocated addresses) "
 	}
 	switch f.Phase {
 	case Idle, Listing:
-		return says + "while the hub's objects are listed anew"
+		return says + "while it lists the hub's objects again"
 	case ResyncingAddresses:
 		all := slices.Sorted(maps.Keys(f.Claims))
 		n := 0
@@ -195,16 +201,16 @@ func (f *Frozen) Describe(missing []string) string {
 			n += len(s)
 		}
 		first := f.Claims[all[0]][0]
-		says += fmt.Sprintf("and the hub's ledger lacks %d of its addresses, such as %s for %s/%s, in %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), some(all))
+		says += fmt.Sprintf("because %d of its addresses, such as %s for %s/%s, are not allocated in the hub; this affects %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), some(all))
 		if len(missing) > 0 {
-			return says + fmt.Sprintf(": the manager enters them, also those of the namespaces that the hub hasn't, or deletes (%s): create these again, and their Tenants", some(missing))
+			return says + fmt.Sprintf("; the manager will restore the allocations, but some namespaces are missing or terminating (%s): recreate them and their Tenants", some(missing))
 		}
-		return says + ": the manager enters them"
+		return says + "; the manager will restore the allocations"
 	}
-	return says + fmt.Sprintf("in %d namespaces (%s) whose agents have not written all again: see to these agents, and to it that their Tenants are there", len(f.Namespaces), some(f.Namespaces))
+	return says + fmt.Sprintf("in %d namespaces (%s) whose agents have not resynchronized; check that the agents are running and their Tenants exist", len(f.Namespaces), some(f.Namespaces))
 }
 
-// some names the first of many.
+// joinNames joins up to five names and counts the rest.
 func some(names []string) string {
 	if more := len(names) - 5; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), more)

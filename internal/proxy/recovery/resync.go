@@ -10,21 +10,21 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// disputed is what is shown as served, and not granted by the ledger that was heard: what still freezes Addresses, kept up with
-// one by one. An Address that isn't in it is shown as it was heard, unless that grants more.
+// allocationDiff tracks, per Address, how the served allocations differ from the hub's. A claim is
+// a served allocation that the hub lacks. An Address stays frozen while it differs.
 type disputed struct {
-	// by Address, in which namespaces; and by namespace, of which Addresses.
+	// These maps index the claims by Address and by namespace.
 	addresses map[watch.Key][]string
 	within    map[string]map[watch.Key][]v1alpha1.ServedAddress
-	// serves is within as it is told. It is immutable.
+	// claims is an immutable, sorted copy of claimsByNamespace for reporting.
 	serves map[string][]v1alpha1.ServedAddress
-	// more are the namespaces to which the ledger that was heard grants more on an Address than is shown, moreIn counts them: who
-	// else serves that is not known before the ledger has thawed.
+	// extra lists the namespaces to which the hub allocates more of an Address than the proxy serves.
+	// extraCount counts them. These allocations wait, because another proxy may still claim them.
 	more   map[watch.Key][]string
 	moreIn map[string]int
 }
 
-// thaws says that an object follows the hub again.
+// canResync reports whether the hub's version of an object may take effect.
 func (p *Store) thaws(r watch.Resource, k watch.Key) bool {
 	switch r.ResyncScope() {
 	case watch.ResyncByAddress:
@@ -39,13 +39,14 @@ func (p *Store) thaws(r watch.Resource, k watch.Key) bool {
 	return false
 }
 
-// stillUnder says that the namespace of a Tenant has not thawed; o may be nil.
+// isTenantPending reports whether the Tenant's namespace has yet to resync. o may be nil.
 func (p *Store) stillUnder(o watch.Object) bool {
 	t, _ := o.(*v1alpha1.Tenant)
 	return t != nil && p.still[t.NamespaceName()]
 }
 
-// stillOf says that a LoadBalancer of a class is served in a namespace that has not thawed.
+// isClassPending reports whether a served LoadBalancer uses the class in a namespace that has yet
+// to resync.
 func (p *Store) stillOf(class string) bool {
 	for k := range p.granted {
 		if l, ok := p.shown[watch.LoadBalancers][k].(*clusterv1.LoadBalancer); ok && p.still[k.Namespace] && l.Spec.ClassName == class {
@@ -55,7 +56,7 @@ func (p *Store) stillOf(class string) bool {
 	return false
 }
 
-// thaw shows what may be, of what was heard; changes were heard last.
+// resync puts every eligible observed object into effect. changes are the latest watch events.
 func (p *Store) thaw(changes []watch.Change) (out []watch.Change) {
 	touched := map[string]bool{}
 	if p.phase == Listing {
@@ -103,7 +104,7 @@ func (p *Store) thaw(changes []watch.Change) (out []watch.Change) {
 		out = append(out, p.advance(p.differences(p.thaws), touched)...)
 	}
 	if p.phase == ResyncingAddresses && len(p.addresses) == 0 {
-		p.phase = ResyncingNamespaces // Namespaces of which nothing was shown follow, too, and Addresses that grant more.
+		p.phase = ResyncingNamespaces // New namespaces and extra allocations take effect now.
 		p.more, p.moreIn = nil, nil
 		out = append(out, p.advance(p.differences(p.thaws), touched)...)
 	}
@@ -115,18 +116,19 @@ func (p *Store) thaw(changes []watch.Change) (out []watch.Change) {
 	return out
 }
 
-// mayThaw says that a namespace of a Tenant, as it was heard and is shown, may follow the hub again. Its Addresses do already.
+// canResyncNamespace reports whether a namespace without claims may resync, given both versions of
+// its Tenant.
 func (p *Store) mayThaw(namespace string, heard, shown *v1alpha1.Tenant) bool {
 	switch {
-	case p.grantedIn[namespace] == 0 && p.moreIn[namespace] == 0: // Nothing of it is served, or is to be.
+	case p.grantedIn[namespace] == 0 && p.moreIn[namespace] == 0: // There is no traffic to protect.
 		return true
 	case heard != nil:
 		return heard.Status.AgentEpoch > p.epoch
 	}
-	return shown == nil // It is the hub operator's.
+	return shown == nil // A namespace without a Tenant has no agent to wait for.
 }
 
-// advance follows changes, and Addresses that nothing is served on by that any more.
+// advance applies changes, and then resyncs Addresses whose last claiming LoadBalancer was deleted.
 func (p *Store) advance(changes []watch.Change, touched map[string]bool) (out []watch.Change) {
 	for len(changes) > 0 {
 		done := p.follow(changes)
@@ -155,7 +157,8 @@ func addressesIn(changes []watch.Change) func(func(watch.Key) bool) {
 	}
 }
 
-// compareAll compares Addresses. A stale picture leaves to others what is theirs, and returns what it shows so.
+// compareAll calls compare for each Address. If the checkpoint may be stale, it first accepts the
+// Addresses that the hub has reallocated, and returns those changes.
 func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]bool) (out []watch.Change) {
 	all := slices.Collect(keys)
 	if p.frozen.Stale {
@@ -167,7 +170,8 @@ func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]b
 	return out
 }
 
-// compare notes anew what is shown as served on an Address, and not granted by the ledger that was heard.
+// compare recomputes the allocationDiff of one Address. It adds namespaces with affected claims to
+// touched.
 func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	for _, ns := range p.addresses[k] {
 		touched[ns] = true
@@ -202,14 +206,14 @@ func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	}
 }
 
-// granted says that what one holder holds is all granted to it by some.
+// isAllocated reports whether holders contains h with all of its ports.
 func granted(by []v1alpha1.Holder, h v1alpha1.Holder) bool {
 	return slices.ContainsFunc(by, func(g v1alpha1.Holder) bool {
 		return g.Namespace == h.Namespace && g.Name == h.Name && covers(g.Ports, h.Ports)
 	})
 }
 
-// retell makes serves anew for the namespaces that were touched.
+// updateClaims rebuilds p.claims for the touched namespaces.
 func (p *Store) retell(touched map[string]bool) {
 	if len(touched) == 0 {
 		return
@@ -229,7 +233,8 @@ func (p *Store) retell(touched map[string]bool) {
 	p.serves = next
 }
 
-// others are those of some Addresses that the ledger that was heard grants to somebody else than the one that is shown.
+// reallocated returns changes for the Addresses that the hub allocates to a different holder or
+// proxy pool.
 func (p *Store) others(keys []watch.Key) (out []watch.Change) {
 	for _, k := range keys {
 		o := p.shown[watch.Addresses][k]
@@ -247,6 +252,7 @@ func (p *Store) others(keys []watch.Key) (out []watch.Change) {
 	return out
 }
 
+// CompareClaims orders claims by address and LoadBalancer.
 func CompareClaims(a, b v1alpha1.ServedAddress) int {
 	if c := strings.Compare(a.Address, b.Address); c != 0 {
 		return c

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// What a frozen proxy makes of one Address costs as much as that one's namespace holds, and not as the whole ledger.
+// While frozen, the cost of an Address event must not depend on the Addresses in other namespaces.
 func TestADeliveryToAFrozenProxyDoesNotCostTheWholeLedger(t *testing.T) {
 	cost := func(served int) uint64 {
 		one, oneAt := proxytest.LoadBalancer("small", "web", "192.0.2.1")
@@ -24,7 +24,7 @@ func TestADeliveryToAFrozenProxyDoesNotCostTheWholeLedger(t *testing.T) {
 		p := pictureOf(all...)
 		p.Apply(changedTo())
 		if n := len(p.state.Claims["big"]); n != served {
-			t.Fatalf("it tells of %d addresses", n)
+			t.Fatalf("unexpected number of claims: %d", n)
 		}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -34,16 +34,16 @@ func TestADeliveryToAFrozenProxyDoesNotCostTheWholeLedger(t *testing.T) {
 		}
 		runtime.ReadMemStats(&after)
 		if len(p.state.Claims["small"]) != 1 || p.phase == ResyncingNamespaces {
-			t.Fatalf("it tells of %+v", p.state.Claims["small"])
+			t.Fatalf("claims = %+v, want one", p.state.Claims["small"])
 		}
 		return after.TotalAlloc - before.TotalAlloc
 	}
 	if few, many := cost(2), cost(4000); many > 2*few {
-		t.Errorf("%d bytes are allocated where 4000 addresses are served against the ledger, %d where 2 are", many, few)
+		t.Errorf("allocated %d bytes with 4000 claims, want at most twice the %d bytes with 2", many, few)
 	}
 }
 
-// pictureOf returns a Store that starts from a checkpoint with these objects.
+// storeWith returns a Store that starts from a checkpoint with these objects.
 func pictureOf(all ...watch.Object) *Store {
 	saved := watch.NewObjects()
 	for _, o := range all {
@@ -52,7 +52,8 @@ func pictureOf(all ...watch.Object) *Store {
 	return NewStore("edge", saved)
 }
 
-// changedTo is a delivery of a hub that changed: of Objects that are there, and Changes.
+// restoredUpdate returns an Update from a restored hub. Each argument is a watch.Object or a
+// watch.Change.
 func changedTo(news ...any) watch.Update {
 	d := watch.Update{Generation: 1, Frozen: &watch.HubChange{Reason: v1alpha1.ReasonHubRestored}, Complete: true}
 	for _, x := range news {
@@ -64,12 +65,11 @@ func changedTo(news ...any) watch.Update {
 	return d
 }
 
-// Who has no address waits for no agent.
 func TestANamespaceToWhichNothingIsGrantedThaws(t *testing.T) {
 	idle, _ := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	p := pictureOf(idle, proxytest.Tenant("shop", 0, 0))
 	if p.Apply(changedTo(proxytest.Tenant("shop", 1, 0))); !p.InSync() {
-		t.Errorf("it waits: %+v", p.state)
+		t.Errorf("Store is not in sync: %+v", p.state)
 	}
 }
 
@@ -83,7 +83,6 @@ func TestAPortThatTheLedgerLacksIsTold(t *testing.T) {
 	}
 }
 
-// An Address that nothing is served on any more holds up nobody.
 func TestAnAddressThawsWithItsLastLoadBalancer(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	api, apiAt := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
@@ -98,7 +97,7 @@ func TestAnAddressThawsWithItsLastLoadBalancer(t *testing.T) {
 	p.Apply(changedTo(going))
 	p.Apply(changedTo(watch.Change{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: nil}))
 	if a := p.shown[watch.Addresses][watch.KeyOf(webAt)].(*v1alpha1.Address); len(p.state.Claims["ops"]) > 0 || a.Spec.Phase != v1alpha1.AddressReleasing || p.phase == ResyncingNamespaces {
-		t.Errorf("it is %s, and told: %+v", a.Spec.Phase, p.state.Claims)
+		t.Errorf("phase = %s, claims = %+v; want Releasing and no claim in ops", a.Spec.Phase, p.state.Claims)
 	}
 }
 
@@ -106,16 +105,16 @@ func TestWhatIsNotServedIsNotTold(t *testing.T) {
 	_, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	p := pictureOf(webAt)
 	if p.Apply(changedTo()); !p.InSync() {
-		t.Errorf("an Address without its LoadBalancer: %+v", p.state)
+		t.Errorf("an Address without a LoadBalancer blocks the resync: %+v", p.state)
 	}
 	gone := webAt.DeepCopy()
 	gone.DeletionTimestamp = &metav1.Time{}
 	if g := grants(gone, "edge"); len(g) > 0 {
-		t.Errorf("an Address that is being deleted grants %+v", g)
+		t.Errorf("holders of a terminating Address = %+v, want none", g)
 	}
 }
 
-// A stale proxy leaves to another pool's proxies what is theirs, though for the same LoadBalancer.
+// A stale proxy drops an Address that moved to another proxy pool, even if the holder is the same.
 func TestAStaleProxyLeavesToAnotherPoolWhatIsItsOwn(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	others := webAt.DeepCopy()
@@ -124,11 +123,10 @@ func TestAStaleProxyLeavesToAnotherPoolWhatIsItsOwn(t *testing.T) {
 	d := changedTo(web, others)
 	d.Frozen.Stale = true
 	if p.Apply(d); p.state != nil || p.granted[watch.KeyOf(web)] > 0 {
-		t.Errorf("it claims %+v", p.state)
+		t.Errorf("state = %+v, want no claims", p.state)
 	}
 }
 
-// What was delivered before the hub changed is shown before that freezes.
 func TestWhatCameBeforeTheChangeIsShown(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	p := pictureOf()
@@ -140,19 +138,19 @@ func TestWhatCameBeforeTheChangeIsShown(t *testing.T) {
 	}
 }
 
-// A LoadBalancer that names no class may be of any.
+// A LoadBalancer without a class name may be using any class.
 func TestAClassIsHeldForWhoNamesNone(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	web.Spec.ClassName = ""
 	p := pictureOf(web, webAt, proxytest.Class())
 	p.Apply(watch.Update{Complete: true, Changes: []watch.Change{{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: web}, {Resource: watch.Addresses, Key: watch.KeyOf(webAt), Object: webAt}}})
 	if p.shown[watch.Classes][watch.KeyOf(proxytest.Class())] == nil {
-		t.Error("its class is gone")
+		t.Error("the class was not retained")
 	}
 }
 
-// An older copy may grant here what has become another pool's since, or, where this proxy was cut off for a while, somebody
-// else's. Only who serves it now knows, and says so before the ledger has thawed.
+// A backup may contain allocations that have since moved to another pool or holder. The proxy must
+// not start serving them while addresses are still resyncing.
 func TestAFrozenProxyServesNothingThatItDidNotServe(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("shop", "web", "192.0.2.8")
 	_, old := proxytest.LoadBalancer("shop", "web", "192.0.2.7")
@@ -164,9 +162,9 @@ func TestAFrozenProxyServesNothingThatItDidNotServe(t *testing.T) {
 		shown []watch.Object
 		heard *v1alpha1.Address
 	}{
-		"another pool's":      {[]watch.Object{now}, old},
-		"nobody's that it is": {nil, old},
-		"another port's":      {nil, wider},
+		"different proxy pool": {[]watch.Object{now}, old},
+		"unknown address":      {nil, old},
+		"additional port":      {nil, wider},
 	} {
 		t.Run(name, func(t *testing.T) {
 			other, otherAt := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
@@ -181,39 +179,39 @@ func TestAFrozenProxyServesNothingThatItDidNotServe(t *testing.T) {
 					}
 				}
 				if slices.Sort(got); !slices.Equal(got, want) || p.phase == ResyncingNamespaces || p.shown[watch.Addresses][watch.KeyOf(c.heard)] != was {
-					t.Fatalf("%v are told, wanted %v; %s is %+v", got, want, c.heard.Name, p.shown[watch.Addresses][watch.KeyOf(c.heard)])
+					t.Fatalf("claims = %v, want %v; Address %s = %+v", got, want, c.heard.Name, p.shown[watch.Addresses][watch.KeyOf(c.heard)])
 				}
 			}
 			p.Apply(changedTo(web, webAt, c.heard))
 			told("192.0.2.9")
-			p.Apply(changedTo(c.heard)) // Nor when it hears of it alone.
+			p.Apply(changedTo(c.heard)) // An incremental event must not apply it either.
 			told("192.0.2.9")
 			if p.Apply(changedTo(other, otherAt)); !p.InSync() || p.shown[watch.Addresses][watch.KeyOf(c.heard)] != watch.Object(c.heard) {
-				t.Errorf("it is behind once the ledger has all: %+v", p.state)
+				t.Errorf("Store is not in sync after all Addresses were restored: %+v", p.state)
 			}
 		})
 	}
 }
 
-// Nor does its namespace thaw as if it had no address.
+// A namespace whose only allocation is not yet served still waits for its agent.
 func TestANamespaceToWhichMoreIsGrantedWaitsForItsAgent(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	other, otherAt := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
 	p := pictureOf(web, proxytest.Tenant("shop", 0, 0), other, otherAt)
 	p.Apply(changedTo(web, webAt, proxytest.Tenant("shop", 1, 0)))
 	if p.thawed["shop"] {
-		t.Fatal("it thawed")
+		t.Fatal("namespace resynced before its agent")
 	}
 	p.Apply(changedTo(webAt, otherAt))
 	if p.phase != ResyncingNamespaces || p.thawed["shop"] || p.granted[watch.KeyOf(web)] != 1 {
-		t.Fatalf("the ledger has thawed, and its namespace with it: %+v", p.state)
+		t.Fatalf("state = %+v, want Addresses resynced and shop pending", p.state)
 	}
 	if p.Apply(changedTo(proxytest.Tenant("shop", 1, 1))); !p.InSync() {
-		t.Errorf("it waits: %+v", p.state)
+		t.Errorf("Store is not in sync: %+v", p.state)
 	}
 }
 
-// What an older copy allows is no news for who was allowed more since.
+// Restrictions from a backup must not affect namespaces that are still frozen.
 func TestATenantAndItsClassThawWithWhatTheyAllow(t *testing.T) {
 	web, webAt := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	api, apiAt := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
@@ -239,21 +237,21 @@ func TestATenantAndItsClassThawWithWhatTheyAllow(t *testing.T) {
 
 	p.Apply(changedTo(web, webAt, api, apiAt, other, moved, unused, suspended(proxytest.Tenant("shop", 1, 0)), suspended(elsewhere), proxytest.Tenant("lab", 1, 0)))
 	if isSuspended("shop") || pool() != "edge" {
-		t.Fatalf("its Tenant is suspended: %v; its class is of pool %s", isSuspended("shop"), pool())
+		t.Fatalf("suspended = %v, pool = %s; want false, edge", isSuspended("shop"), pool())
 	}
 	if !isSuspended("idle") || p.shown[watch.Classes][watch.KeyOf(unused)] == nil {
-		t.Error("a Tenant and a class by which nothing is served wait")
+		t.Error("an unused Tenant or class did not resync")
 	}
 	p.Apply(changedTo(suspended(proxytest.Tenant("shop", 1, 1))))
 	if !isSuspended("shop") || pool() != "edge" {
-		t.Fatalf("shop has thawed: its Tenant is suspended: %v; the class that lab has too is of pool %s", isSuspended("shop"), pool())
+		t.Fatalf("after shop resynced: suspended = %v, pool = %s; want true, edge", isSuspended("shop"), pool())
 	}
 	if p.Apply(changedTo(proxytest.Tenant("lab", 1, 1))); pool() != "core" || p.phase == ResyncingNamespaces {
-		t.Errorf("both have thawed: their class is of pool %s", pool())
+		t.Errorf("after both namespaces resynced: pool = %s, want core", pool())
 	}
 }
 
-// What waits is a state, not a history: a proxy that can't go on for hours must not grow with each event.
+// Memory use must not grow with the number of events while the initial sync is incomplete.
 
 func TestWhatWaitsForTheFirstViewIsEachObjectOnce(t *testing.T) {
 	in, p, changes := watch.NewInbox(func(watch.Resource, string) {}), pictureOf(), 0
@@ -265,17 +263,16 @@ func TestWhatWaitsForTheFirstViewIsEachObjectOnce(t *testing.T) {
 		changes += len(p.Apply(in.Take()))
 	}
 	if n := len(p.heard[watch.LoadBalancers]); n != 1 || changes > 0 {
-		t.Errorf("%d objects and %d changes wait, of one object", n, changes)
+		t.Errorf("got %d pending objects and %d changes, want 1 and 0", n, changes)
 	}
 	for _, o := range p.heard[watch.LoadBalancers] {
 		if o.GetGeneration() != 1000 {
-			t.Errorf("generation %d waits, wanted the newest", o.GetGeneration())
+			t.Errorf("generation = %d, want 1000", o.GetGeneration())
 		}
 	}
 }
 
-// TestAnotherHistoryHasTheSameGenerations: what a restored hub has under a UID and generation that were served may be
-// something else, for both were given out again.
+// A restored hub can reuse a UID and generation for different content.
 func TestAnotherHistoryHasTheSameGenerations(t *testing.T) {
 	group := func(address string) []watch.Object {
 		return []watch.Object{&v1alpha1.TargetGroup{
@@ -300,9 +297,9 @@ func TestAnotherHistoryHasTheSameGenerations(t *testing.T) {
 	list("10.0.0.1", "10")
 	in.RecordWrite(0, "h", "p", 5)
 	if list("10.0.0.1", "20"); p.Frozen() == nil {
-		t.Fatal("a hub that lost what was written is taken for the same")
+		t.Fatal("the restore was not detected")
 	}
 	if changes := list("10.0.0.2", "20"); p.Frozen() != nil || len(changes) != 1 {
-		t.Errorf("after the thaw %d changes, frozen %v", len(changes), p.Frozen())
+		t.Errorf("after the resync: changes = %d, frozen = %v; want 1, nil", len(changes), p.Frozen())
 	}
 }

@@ -9,25 +9,24 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Store holds the objects that are built from: the hub's, but for what is
-// held although the hub has it no more, and for what is frozen (freeze.go).
-// One goroutine uses it.
+// Store holds the effective objects, from which the configuration is built. They match the hub's,
+// except for objects that are retained after an unexpected deletion or frozen after a hub restore.
+// A Store is not safe for concurrent use.
 type Store struct {
 	pool  string
 	shown watch.Objects
-	// held are shown, and the hub has them no more.
+	// retained marks the effective objects that no longer exist in the hub.
 	held [watch.NumResources]map[watch.Key]bool
-	// granted counts the Addresses that the ledger grants here to a LoadBalancer, grantedIn those of a namespace.
+	// These maps count this proxy pool's allocated Addresses by LoadBalancer and by namespace.
 	granted   map[watch.Key]int
 	grantedIn map[string]int
-	// epoch is the last one that was adopted.
-	epoch int64
-	// witnessed is that in which it thawed last; 0: it never did, or serves nothing of before.
+	epoch     int64
 	witnessed int64
 	catchUp
 }
 
-// NewStore shows what a file holds; saved may be empty. It shows nothing of the hub before that is complete.
+// NewStore returns a Store with the objects from a checkpoint, which may be empty. The hub's
+// objects take effect only after every kind is listed.
 func NewStore(pool string, saved watch.Objects) *Store {
 	p := &Store{pool: pool, shown: watch.NewObjects(), granted: map[watch.Key]int{}, grantedIn: map[string]int{}}
 	for r := range p.held {
@@ -39,7 +38,6 @@ func NewStore(pool string, saved watch.Objects) *Store {
 	return p
 }
 
-// show makes a change shown.
 func (p *Store) show(c watch.Change) {
 	if c.Resource == watch.Addresses {
 		p.count(p.shown[watch.Addresses][c.Key], -1)
@@ -48,7 +46,7 @@ func (p *Store) show(c watch.Change) {
 	p.shown.Apply(c)
 }
 
-// count adds what an Address grants to LoadBalancers.
+// count adds n to the allocation counts of the Address's holders.
 func (p *Store) count(o watch.Object, n int) {
 	for _, h := range grants(o, p.pool) {
 		k := watch.Key{Namespace: h.Namespace, Name: h.Name}
@@ -61,7 +59,8 @@ func (p *Store) count(o watch.Object, n int) {
 	}
 }
 
-// grants are the holders to which an Address is granted in a pool of proxies; o may be nil.
+// holdersInPool returns the holders of an Address if it is allocated in the proxy pool. o may be
+// nil.
 func grants(o watch.Object, pool string) []v1alpha1.Holder {
 	a, _ := o.(*v1alpha1.Address)
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
@@ -71,7 +70,8 @@ func grants(o watch.Object, pool string) []v1alpha1.Holder {
 	return a.Spec.Holders
 }
 
-// follow shows what the hub says, but for what is held. It returns what is shown otherwise now.
+// applyChanges applies the hub's changes, except for deletions of objects that must be retained. It
+// returns the changes that took effect.
 func (p *Store) follow(changes []watch.Change) []watch.Change {
 	var out []watch.Change
 	show := func(c watch.Change) {
@@ -86,7 +86,7 @@ func (p *Store) follow(changes []watch.Change) []watch.Change {
 			case c.Object != nil:
 				show(c)
 			case p.shown[r][c.Key] != nil:
-				p.held[r][c.Key] = true // Whether it stays so is asked once it is known what else is gone.
+				p.held[r][c.Key] = true // The loop below decides, once all deletions are known.
 			}
 		}
 		for k := range p.held[r] {
@@ -98,13 +98,13 @@ func (p *Store) follow(changes []watch.Change) []watch.Change {
 	return out
 }
 
-// holds says that an object that is shown stays so, though the hub has it no more. In a healthy hub none does: finalizers
-// see to it that the ledger lets go of a LoadBalancer before it is gone, and that classes and Tenants are not in use.
+// shouldRetain reports whether to keep using an object that has disappeared from the hub. This is
+// rare, because finalizers normally block the deletion of objects that are in use.
 func (p *Store) holds(r watch.Resource, k watch.Key) bool {
 	switch r.Retention() {
-	case watch.RetainWhileAllocated: // The ledger has the last word.
+	case watch.RetainWhileAllocated:
 		return p.granted[k] > 0 && p.shown[r][k].GetDeletionTimestamp() == nil
-	case watch.RetainWithLoadBalancers: // It goes with what sends to it.
+	case watch.RetainWithLoadBalancers:
 		return p.holdsIn(k.Namespace) || watch.IsMoving(p.shown[r][k]) && p.grantedIn[k.Namespace] > 0
 	case watch.RetainWhileClassInUse:
 		for lb := range p.granted {
@@ -112,14 +112,14 @@ func (p *Store) holds(r watch.Resource, k watch.Key) bool {
 				return true
 			}
 		}
-	case watch.RetainWhileTenantInUse: // Without it the namespace would be the hub operator's own, which may do more.
+	case watch.RetainWhileTenantInUse: // A namespace without a Tenant would be less restricted.
 		t := p.shown[r][k].(*v1alpha1.Tenant)
 		return p.grantedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
 	}
 	return false
 }
 
-// hasTenant says that the hub has a Tenant of a namespace.
+// hasTenant reports whether the hub has a Tenant for the namespace.
 func (p *Store) hasTenant(namespace string) bool {
 	for k, x := range p.shown[watch.Tenants] {
 		if !p.held[watch.Tenants][k] && x.(*v1alpha1.Tenant).NamespaceName() == namespace {
@@ -129,7 +129,7 @@ func (p *Store) hasTenant(namespace string) bool {
 	return false
 }
 
-// holdsIn says that a LoadBalancer of a namespace is held.
+// hasRetainedLoadBalancer reports whether any LoadBalancer in the namespace is retained.
 func (p *Store) holdsIn(namespace string) bool {
 	for k := range p.held[watch.LoadBalancers] {
 		if k.Namespace == namespace {
@@ -151,7 +151,7 @@ func tenantsByNamespace(o *watch.Objects) map[string]*v1alpha1.Tenant {
 	return out
 }
 
-// highestEpoch is the highest that Tenants speak of.
+// highestEpoch returns the highest status.hubEpoch of any Tenant.
 func highestEpoch(o *watch.Objects) (n int64) {
 	for _, x := range o[watch.Tenants] {
 		n = max(n, x.(*v1alpha1.Tenant).Status.HubEpoch)
@@ -159,7 +159,7 @@ func highestEpoch(o *watch.Objects) (n int64) {
 	return n
 }
 
-// covers says that all of want is among have.
+// covers reports whether have contains every element of want.
 func covers(have, want []string) bool {
 	return !slices.ContainsFunc(want, func(p string) bool { return !slices.Contains(have, p) })
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// MinVerifyDelay and askUpTo bound the pause before a hub that doesn't answer is asked again.
+	// MinVerifyDelay and MaxVerifyDelay bound the backoff between verification attempts.
 	MinVerifyDelay = 50 * time.Millisecond
 	MaxVerifyDelay = 2 * time.Second
 )
@@ -74,7 +74,7 @@ func (v *Verifier) Step(ctx context.Context) bool {
 		v.Logger.Error("unsupported hub; keeping the last known configuration", "err", err)
 	default:
 		if v.lastErr = err; v.failures == 0 && ctx.Err() == nil {
-			v.Logger.Warn("hub can't be confirmed; nothing that it says is taken meanwhile", "err", err)
+			v.Logger.Warn("failed to verify the hub's identity; keeping the last known configuration", "err", err)
 		}
 	}
 	v.retryAt = time.Now().Add(v.Jitter(backoff.Exponential(MinVerifyDelay, MaxVerifyDelay, v.failures), 0.75, 1))

@@ -14,41 +14,43 @@ import (
 )
 
 const (
-	// sayLeftWithin limits the retries of the final status update.
+	// publishTimeout limits the retries of the final status update.
 	sayLeftWithin = 30 * time.Second
 	leftEvery     = 500 * time.Millisecond
 )
 
-// ErrHubUnreachable: the hub can't be told.
-var ErrHubUnreachable = errors.New("the hub can't be told that this proxy leaves")
+// ErrHubUnreachable is returned when the Proxy cannot be marked as decommissioned.
+var ErrHubUnreachable = errors.New("cannot mark the proxy as decommissioned in the hub")
 
-// Check says why the hub can't be told now.
+// Check returns an error if the hub is unreachable or is not the expected cluster.
 func (w Departure) Check(ctx context.Context) error {
 	if _, err := w.own(ctx); err != nil {
-		return fmt.Errorf("%w, and nothing was changed: %w; bring the hub back, or leave with --force and fence or delete Proxy %s there later", ErrHubUnreachable, err, w.Name)
+		return fmt.Errorf("%w, so nothing was changed: %w; restore access to the hub, or use --force and later fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 	}
 	return nil
 }
 
-// own is the Proxy; nil: the hub has none, so that nobody waits for it.
+// getProxy checks the hub's UID and returns the Proxy, or nil if it does not exist.
 func (w Departure) own(ctx context.Context) (*v1alpha1.Proxy, error) {
 	a, err := watch.ReadHub(ctx, w.Hub, w.Name)
 	if err == nil && w.HubUID != "" && a.HubUID != w.HubUID {
-		err = fmt.Errorf("another hub answers: the UID of its namespace kube-system is %s, not %s", a.HubUID, w.HubUID)
+		err = fmt.Errorf("connected to a different hub: the UID of namespace kube-system is %s, expected %s", a.HubUID, w.HubUID)
 	}
 	return a.Proxy, err
 }
 
-// Departure is the last that a proxy says.
+// Departure writes the final status of a decommissioned proxy.
 type Departure struct {
 	Hub  watch.Hub
 	Name string
-	// HubUID is that of the hub that waits for it; empty: that isn't known.
+	// HubUID identifies the hub that the proxy is registered with. If it is empty, any hub is
+	// accepted.
 	HubUID string
 	Logger *slog.Logger
 }
 
-// Publish writes phase Left, and deletes what this proxy reported. forced: if the hub isn't there, so be it.
+// Publish sets the phase to Decommissioned and deletes the proxy's ProxyReports. If forced is true,
+// it tries once and only logs a failure.
 func (w Departure) Publish(ctx context.Context, forced bool) error {
 	within := sayLeftWithin
 	if forced {
@@ -57,13 +59,13 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 	for until := time.Now().Add(within); ; {
 		err := w.TryPublish(ctx)
 		if err == nil {
-			w.Logger.Info("proxy has left", "proxy", w.Name)
+			w.Logger.Info("proxy decommissioned", "proxy", w.Name)
 			return nil
 		}
 		if again := apierrors.IsConflict(err) || unreachable(err); !again || time.Now().After(until) {
-			err = fmt.Errorf("%w, though it serves nothing any more: %w; run this again when the hub is there, or fence or delete Proxy %s there", ErrHubUnreachable, err, w.Name)
+			err = fmt.Errorf("%w, although it has stopped serving: %w; rerun this command when the hub is reachable, or fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 			if forced {
-				w.Logger.Warn("proxy has left unheard", "err", err)
+				w.Logger.Warn("proxy decommissioned, but its status in the hub was not updated", "err", err)
 				return nil
 			}
 			return err
@@ -76,6 +78,7 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 	}
 }
 
+// TryPublish is like Publish, but does not retry.
 func (w Departure) TryPublish(ctx context.Context) error {
 	px, err := w.own(ctx)
 	if err != nil || px == nil {
@@ -86,18 +89,18 @@ func (w Departure) TryPublish(ctx context.Context) error {
 		st := &px.Status
 		st.Seq++
 		st.Phase, st.AppliedResourceVersions, st.Reports, st.Held, st.Frontends = v1alpha1.ProxyLeft, nil, "", nil, 0
-		setReady(st, metav1.ConditionFalse, ReasonLeft, "it has left, and serves nothing; start it again, or delete this Proxy")
+		setReady(st, metav1.ConditionFalse, ReasonLeft, "the proxy is decommissioned and serves no traffic; start it again or delete this Proxy")
 		if _, err := w.Hub.UpdateProxyStatus(ctx, px); err != nil {
 			return fmt.Errorf("writing the status of Proxy %s: %w", w.Name, err)
 		}
 	}
 	reports, err := w.Hub.ListReports(ctx, w.Name)
 	if err != nil {
-		w.Logger.Warn("reports of a proxy that has left stay", "proxy", w.Name, "err", err)
+		w.Logger.Warn("failed to list the ProxyReports of the decommissioned proxy", "proxy", w.Name, "err", err)
 	}
 	for _, r := range reports {
 		if err := w.Hub.DeleteReport(ctx, r.Namespace, r.Name); err != nil && !apierrors.IsNotFound(err) {
-			w.Logger.Warn("report of a proxy that has left stays", "proxy", w.Name, "namespace", r.Namespace, "err", err)
+			w.Logger.Warn("failed to delete a ProxyReport of the decommissioned proxy", "proxy", w.Name, "namespace", r.Namespace, "err", err)
 		}
 	}
 	return nil

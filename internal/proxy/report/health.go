@@ -11,18 +11,19 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// tenantHealth is what was found out about one tenant's members.
+// tenantHealth caches the health entries of one tenant's targets.
 type tenantHealth struct {
 	snapshot *lb.Snapshot
 	checks   *namespaceChecks
 	entries  []v1alpha1.ReportedMember
-	// uses are the checks of its members; unchecked has since when a probe is without a result.
+	// uses is the set of checks in the tenant's pools. unchecked records since when each probe has
+	// had no result.
 	uses      map[lb.Check]struct{}
 	unchecked map[lb.Probe]time.Time
 }
 
-// health names members that fail their checks, or were not checked for a while. Tenants whom nothing concerns that
-// happened are not looked at: there are many, and one change must not cost more for it.
+// health adds the targets that are unhealthy or overdue for their first check. It recomputes only
+// the affected tenants, so that a change stays cheap in large fleets.
 func (x *exceptions) health(s *State, now time.Time, changed bool, in func(string) *content) (again time.Time) {
 	for id := range x.tenants {
 		if s.Program.Tenants[id] == nil {
@@ -50,7 +51,7 @@ func (x *exceptions) health(s *State, now time.Time, changed bool, in func(strin
 	return again
 }
 
-// turnedChecks are those of which a verdict differs.
+// changedChecks returns the checks for which any target's status changed.
 func turnedChecks(old, next lb.Health) map[lb.Check]struct{} {
 	out := map[lb.Check]struct{}{}
 	for _, c := range lb.Diff(&lb.Program{Health: old}, &lb.Program{Health: next}).Health {
@@ -59,7 +60,8 @@ func turnedChecks(old, next lb.Health) map[lb.Check]struct{} {
 	return out
 }
 
-// explains says that a message may be another although no verdict is: of a check that fails, or of a name that can't be looked up.
+// hasMessages reports whether the tenant may have probe or DNS errors, whose text can change
+// without a status change.
 func (h *tenantHealth) explains() bool { return len(h.entries)+len(h.snapshot.Absent) > 0 }
 
 func (h *tenantHealth) usesAny(checks map[lb.Check]struct{}) bool {
@@ -80,7 +82,7 @@ type groupCheck struct {
 	check lb.Check
 }
 
-// tenant looks at one; before is what was found out last, nil: nothing.
+// evaluateTenant computes one tenant's health entries. previous is the last result, or nil.
 func (x *exceptions) tenant(t *lb.Snapshot, own *namespaceChecks, verdicts lb.Health, now time.Time, before *tenantHealth) *tenantHealth {
 	h := &tenantHealth{snapshot: t, checks: own, uses: map[lb.Check]struct{}{}, unchecked: map[lb.Probe]time.Time{}}
 	var out []v1alpha1.ReportedMember
@@ -137,18 +139,19 @@ func (x *exceptions) tenant(t *lb.Snapshot, own *namespaceChecks, verdicts lb.He
 	return h
 }
 
-// absent names targets that stand for no address. What was not looked up yet is no exception.
+// unresolved returns entries for targets whose DNS name has no usable address. It skips pending
+// lookups.
 func (x *exceptions) absent(t *lb.Snapshot) []v1alpha1.ReportedMember {
 	var out []v1alpha1.ReportedMember
 	for _, a := range t.Absent {
 		message := ""
 		switch {
 		case a.Used > 0:
-			continue // Its LoadBalancers say it.
+			continue // It is reported on the LoadBalancers instead.
 		case a.Outside > 0:
-			message = "none of its addresses lies in the Tenant's target ranges: the hub's operator adds their range to spec.targetCIDRs"
+			message = "all addresses of this DNS name are outside the Tenant's spec.targetCIDRs; ask the hub operator to allow their range"
 		case x.names == nil:
-			message = "this proxy looks up no names"
+			message = "DNS resolution is disabled on this proxy"
 		default:
 			err := x.names.Err(a.Name)
 			if err == nil {
@@ -164,9 +167,9 @@ func (x *exceptions) absent(t *lb.Snapshot) []v1alpha1.ReportedMember {
 	return out
 }
 
-// fold makes one entry of all checks that a target fails, so that a dead node
-// behind a thousand ports is one line. Those of its TargetGroup are apart from
-// those of LoadBalancers that have their own: whether the target is well is told by them alone.
+// mergeEntries combines a target's failing checks, so that a dead node with a thousand ports takes
+// one entry. The TargetGroup's check stays separate from per-LoadBalancer checks, because it alone
+// determines the target's health.
 func fold(ms []v1alpha1.ReportedMember, own *namespaceChecks) []v1alpha1.ReportedMember {
 	type target struct {
 		group, uid, address string

@@ -12,7 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// checkedTenants have one member each, asked in a way of its own and, with shared, also in one that all share.
+// checkedTenants returns n tenants with one target and a unique check each. If shared is true, all
+// also use sharedCheck.
 func checkedTenants(n int, shared bool) *lb.Program {
 	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for i := range n {
@@ -39,13 +40,12 @@ func checked(i int, shared bool) *lb.Snapshot {
 
 func memberOf(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
 
-// What one tenant's members are found to be has nobody look at the others again, while their results come in and after.
 func TestOnlyTheTenantIsLookedAtWhoseHealthIsAnother(t *testing.T) {
 	const tenants = 20
 	x, now := newExceptions(nil, nil), time.Now()
 	p := checkedTenants(tenants, false)
 	p.Health = lb.Health{}
-	for i := range tenants - 1 { // The last one's is yet to come.
+	for i := range tenants - 1 { // The last tenant has no result yet.
 		p.Health[ownCheck(i)] = lb.Verdicts{memberOf(i): lb.Healthy}
 	}
 	looked := func(next *lb.Program) []lb.TenantID {
@@ -65,10 +65,10 @@ func TestOnlyTheTenantIsLookedAtWhoseHealthIsAnother(t *testing.T) {
 	}
 	last := []lb.TenantID{checkedTenant(tenants - 1)}
 	if got := looked(p); len(got) != tenants {
-		t.Fatalf("at first: %v", got)
+		t.Fatalf("first call evaluated %v, want all tenants", got)
 	}
 	if got := looked(p); !slices.Equal(got, last) {
-		t.Errorf("while one waits for its result: %v", got)
+		t.Errorf("with a pending result: evaluated %v, want the last tenant", got)
 	}
 	next := *p
 	next.Health = lb.Health{ownCheck(tenants - 1): {memberOf(tenants - 1): lb.Healthy}}
@@ -76,14 +76,13 @@ func TestOnlyTheTenantIsLookedAtWhoseHealthIsAnother(t *testing.T) {
 		next.Health[c] = v
 	}
 	if got := looked(&next); !slices.Equal(got, last) {
-		t.Errorf("when it has its result: %v", got)
+		t.Errorf("with a new result: evaluated %v, want the last tenant", got)
 	}
 	if got := looked(&next); len(got) > 0 {
-		t.Errorf("when nothing happens: %v", got)
+		t.Errorf("without changes: evaluated %v, want none", got)
 	}
 }
 
-// Step by step the same is said as by one who looks at all of it anew.
 func TestHealthStepByStepIsThatOfTheWhole(t *testing.T) {
 	const tenants = 8
 	r := rand.New(rand.NewPCG(1, 2))
@@ -108,7 +107,7 @@ func TestHealthStepByStepIsThatOfTheWhole(t *testing.T) {
 			for a, v := range next.Health[check] {
 				verdicts[a] = v
 			}
-			// What was looked at once has a result: how long it has none is not in the Program.
+			// Never go back to Unchecked, because the Config does not record since when.
 			verdicts[memberOf(i)] = []lb.Verdict{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
 			next.Health[check] = verdicts
 		}
@@ -123,10 +122,10 @@ func TestHealthStepByStepIsThatOfTheWhole(t *testing.T) {
 			g, w := got[string(checkedTenant(i))], want[string(checkedTenant(i))]
 			if g == nil || w == nil {
 				if g != w {
-					t.Fatalf("step %d: of tenant %d is said %+v, should be %+v", step, i, g, w)
+					t.Fatalf("step %d, tenant %d: got %+v, want %+v", step, i, g, w)
 				}
 			} else if g.differs(w) != same {
-				t.Fatalf("step %d: of tenant %d is said %+v, should be %+v", step, i, g, w)
+				t.Fatalf("step %d, tenant %d: got %+v, want %+v", step, i, g, w)
 			}
 		}
 	}
@@ -148,7 +147,7 @@ func TestManyFailuresOfOneTargetAreOneLine(t *testing.T) {
 	got, _ := x.of(&State{Program: &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": snapshot}, Health: health}}, time.Now(), true)
 	c := got["shop"]
 	if len(c.Members) != 1 || c.Truncated || c.Members[0].Message != "connection refused; and 999 more checks" {
-		t.Errorf("members %+v, truncated %v", c.Members, c.Truncated)
+		t.Errorf("targets = %+v, truncated = %v; want one merged entry", c.Members, c.Truncated)
 	}
 }
 
@@ -160,6 +159,6 @@ func TestMoreThanFitsIsTruncatedButKeepsWhatIsWaitedFor(t *testing.T) {
 	c.Members = append(c.Members, v1alpha1.ReportedMember{Target: "last", State: v1alpha1.ReportedGone})
 	c.finish()
 	if !c.Truncated || len(c.Members) != MaxEntries || c.Members[0].Target != "last" {
-		t.Errorf("truncated %v, %d members, first %+v", c.Truncated, len(c.Members), c.Members[0])
+		t.Errorf("truncated = %v, targets = %d, first = %+v; want a full list that starts with Gone", c.Truncated, len(c.Members), c.Members[0])
 	}
 }

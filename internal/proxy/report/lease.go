@@ -19,27 +19,27 @@ import (
 )
 
 const (
-	// RenewInterval is the time between two renewals, leaseFor what the Lease says that it is good for.
+	// RenewInterval is the time between Lease renewals. LeaseDuration is how long each is valid.
 	RenewInterval = 10 * time.Second
 	LeaseDuration = 30 * time.Second
-	// MinRenewInterval is the least time between two renewals, however often managers ask for one.
+	// MinRenewInterval rate-limits the renewals that managers request.
 	MinRenewInterval = time.Second
-	// countEvery renewals the proxies are counted.
+	// renewalsPerCount is the number of renewals between two counts of the hub's Proxies.
 	countEvery = 6
 )
 
-// errUnsure: the hub may be another one, so nothing may be said to it yet.
-var errUnsure = errors.New("it is not sure that the hub is the one that it was")
+// errUnverified blocks writes while the hub may have been restored or replaced.
+var errUnsure = errors.New("the hub's identity is not verified yet")
 
-// Lease renews the Lease beside the Proxy from its registration on, at once when
-// a manager asks. It repeats how far the proxy is through, so that rest costs no other write.
+// Lease renews the proxy's Lease after registration, periodically and when a manager requests it.
+// Each renewal carries the applied resource versions, so an idle proxy needs no status updates.
 type Lease struct {
 	o      Options
 	boot   string
 	log    *slog.Logger
 	r      *Reporter
 	object *coordinationv1.Lease
-	// answered is the last question that a renewal followed.
+	// handledRequest is the last value of the renew-request annotation that led to a renewal.
 	answered string
 	// attempted and err describe the last attempt. next is when the following one is scheduled.
 	attempted, next    time.Time
@@ -89,7 +89,7 @@ func (l *Lease) Step(ctx context.Context) {
 	case l.err != nil:
 		l.failures++
 		if l.failures == 1 && !errors.Is(l.err, errUnsure) {
-			l.log.Warn("lease can't be renewed", "err", l.err)
+			l.log.Warn("failed to renew Lease", "err", l.err)
 		}
 		l.o.Metrics.write("failed", "lease")
 		pause = l.o.Jitter(backoff.Exponential(100*time.Millisecond, 2*time.Second, l.failures), 0.5, 1)
@@ -109,13 +109,14 @@ func (l *Lease) Step(ctx context.Context) {
 	l.next = l.attempted.Add(pause)
 }
 
-// may says that the hub is known, and knows this process.
+// canRenew reports whether the hub is verified and this process is registered with it.
 func (l *Lease) may() bool {
 	era, _ := l.r.inbox.Generation()
 	return l.r.inbox.Verified() && l.r.spoken.Load() == int64(era)
 }
 
-// count makes status writes rarer where many proxies write.
+// scaleStatusInterval lengthens the time between status updates in proportion to the number of
+// proxies.
 func (l *Lease) count(ctx context.Context) {
 	if n, err := l.o.Hub.CountProxies(ctx); err == nil {
 		l.r.interval.Store(int64(max(statusEvery, time.Duration(n)*statusPerProxy)))
@@ -131,7 +132,7 @@ func (l *Lease) renew(ctx context.Context) error {
 		seq = p.seq
 		b, err := json.Marshal(p.through)
 		if err != nil {
-			return fmt.Errorf("encoding through: %w", err)
+			return fmt.Errorf("encoding applied resource versions: %w", err)
 		}
 		through = string(b)
 	}
@@ -150,7 +151,7 @@ func (l *Lease) renew(ctx context.Context) error {
 			l.object = next
 			return nil
 		case l.object != nil && (apierrors.IsNotFound(err) || apierrors.IsConflict(err)):
-			// Somebody else has written it, or the hub has lost what was written.
+			// Another client modified the Lease, or the hub was restored.
 			l.object = nil
 			l.r.inbox.RequestVerification()
 			return errUnsure
@@ -163,7 +164,7 @@ func (l *Lease) renew(ctx context.Context) error {
 			return fmt.Errorf("renewing lease: %w", err)
 		}
 	}
-	return fmt.Errorf("renewing lease %s: conflicts do not end", l.o.Name)
+	return fmt.Errorf("renewing lease %s: too many conflicts", l.o.Name)
 }
 
 func (l *Lease) fill(to *coordinationv1.Lease, through string, seq int64) *coordinationv1.Lease {

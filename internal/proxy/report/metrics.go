@@ -21,7 +21,7 @@ func NewMetrics(r prometheus.Registerer, buckets []float64) *Metrics {
 	m := &Metrics{
 		versions: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_proxy_through_resource_version",
-			Help: "Resource version that the proxy's status says it is through, by resource.",
+			Help: "Latest applied resource version in the Proxy status, by resource.",
 		}, []string{"resource"}),
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_writes_total",
@@ -29,12 +29,12 @@ func NewMetrics(r prometheus.Registerer, buckets []float64) *Metrics {
 		}, []string{"object", "result"}),
 		fileTime: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "fairlead_proxy_file_duration_seconds",
-			Help:    "Time that a write of the last-good file took.",
+			Help:    "Time taken to write the checkpoint.",
 			Buckets: buckets,
 		}),
 		fileFails: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_proxy_file_failures_total",
-			Help: "Writes of the last-good file that failed; nothing is reported meanwhile.",
+			Help: "Number of failed checkpoint writes. The proxy acknowledges no changes until a write succeeds.",
 		}),
 	}
 	r.MustRegister(m.versions, m.writes, m.fileTime, m.fileFails)

@@ -7,17 +7,18 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Update is what the loop hands to the reporter: the newest state, and what
-// happened since the last post was taken.
+// Update carries the loop's latest State, and the changes that led to it, to the Reporter.
 type Update struct {
 	State *State
-	// Changes of the inputs, for the last-good file.
+	// Changes are the object changes to write to the checkpoint.
 	Changes []watch.Change
-	// Removal: something is no longer served, so the file must not bring it back.
+	// Removal is true if something is no longer served. The checkpoint is then synced before
+	// reporting, so that a restart cannot bring it back.
 	Removal bool
-	// Urgent: something served is new or different; lazy: the inputs moved, and nobody waits for it.
+	// Urgent requests a prompt status update because the served configuration changed. Lazy requests
+	// one that can be delayed.
 	Urgent, Lazy bool
-	// Health: verdicts may differ.
+	// Health is true if health results may have changed.
 	Health bool
 }
 
@@ -30,7 +31,7 @@ func (p *Update) merge(q Update) {
 	p.Health = p.Health || q.Health
 }
 
-// queue holds posts until the reporter takes them as one. The loop never waits for it.
+// queue merges Updates until the Reporter takes them, so that the loop never blocks.
 type queue struct {
 	mu   sync.Mutex
 	held *Update
@@ -49,7 +50,7 @@ func (m *queue) put(p Update) {
 	wake.Signal(m.wake)
 }
 
-// take returns nil when there is nothing.
+// take returns the merged Update, or nil if the queue is empty.
 func (m *queue) take() *Update {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// releasing names each address that is to be released, in each holder's namespace, what is released longest first: Gone when its
-// listeners are closed and no connection is open. Where a port is granted by itself, that goes for the port.
+// addReleasing reports each Releasing Address in its holders' namespaces, oldest first. An Address
+// is Gone when it has no listeners or connections. For a single-port Address, only that port
+// counts.
 func releasing(s *State, in func(string) *content) {
 	if len(s.Releasing) == 0 {
 		return
@@ -55,14 +56,13 @@ func releasing(s *State, in func(string) *content) {
 	}
 }
 
-// oldestFirst sorts by how long they are being released: each proxy of a pool in the same way.
+// oldestFirst sorts Addresses by spec.releasingSince. All proxies in a pool compute the same order.
 func oldestFirst(all []*v1alpha1.Address) []*v1alpha1.Address {
-	return slices.SortedStableFunc(slices.Values(all), func(a, b *v1alpha1.Address) int { // all are sorted by name
+	return slices.SortedStableFunc(slices.Values(all), func(a, b *v1alpha1.Address) int { // The input is sorted by name, which breaks ties.
 		return since(a).Compare(since(b))
 	})
 }
 
-// since is when an Address became Releasing; zero: it doesn't say.
 func since(a *v1alpha1.Address) time.Time {
 	if a.Spec.ReleasingSince == nil {
 		return time.Time{}
@@ -70,8 +70,8 @@ func since(a *v1alpha1.Address) time.Time {
 	return a.Spec.ReleasingSince.Time
 }
 
-// listening calls with who is listened for, from a socket on for as long as they are among those asked for. There may be tens of
-// thousands: it goes by their order.
+// forEachFrontend visits the frontends of the sorted listeners, starting at from and stopping at
+// the first socket that does not match.
 func (s *State) listening(from lb.Socket, among func(lb.Socket) bool, with func(lb.FrontendID)) {
 	i, _ := slices.BinarySearchFunc(s.Program.Listeners, from, func(l lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
 	for ; i < len(s.Program.Listeners) && among(s.Program.Listeners[i].Socket); i++ {
@@ -81,13 +81,15 @@ func (s *State) listening(from lb.Socket, among func(lb.Socket) bool, with func(
 	}
 }
 
-// otherGrants are those at this host's own addresses, which may lie in a range and be granted on all hosts too.
+// hostAllocations indexes the allocations on this host's IPs. Such an IP can be allocated both from
+// a range and through a host port Address.
 type otherGrants struct {
 	served *State
 	of     map[lb.FrontendID][]*v1alpha1.Address
 }
 
-// have says that a frontend is there by another Address than a, which is being released: it stands in that one's way, or nobody's.
+// belongsToOther reports whether f is served through an Address other than a, and so does not block
+// the release of a.
 func (o *otherGrants) have(f lb.FrontendID, a *v1alpha1.Address) bool {
 	if !slices.Contains(o.served.HostAddresses, f.Address) {
 		return false
@@ -101,7 +103,7 @@ func (o *otherGrants) have(f lb.FrontendID, a *v1alpha1.Address) bool {
 		}
 	}
 	return slices.ContainsFunc(o.of[f], func(x *v1alpha1.Address) bool {
-		// Of two that its LoadBalancer gives up it stands in the way of both.
+		// If the LoadBalancer is releasing both Addresses, the frontend blocks both.
 		return x.Name != a.Name && (x.Spec.Phase != v1alpha1.AddressReleasing || !holds(a, f))
 	})
 }
@@ -112,8 +114,8 @@ func holds(a *v1alpha1.Address, f lb.FrontendID) bool {
 	})
 }
 
-// fewAddresses bounds and sorts the addresses, which are those released longest first. One that isn't listed proves nothing
-// and holds up nobody but itself, so the report stays whole; those that are Gone come first, and make room once they are free.
+// truncateAddresses limits and sorts the addresses, preferring Gone and then older ones. It does
+// not set Truncated, because an omitted Address only delays its own release.
 func (c *content) fewAddresses() {
 	if len(c.Addresses) > MaxEntries {
 		slices.SortStableFunc(c.Addresses, func(a, b v1alpha1.ReportedAddress) int { return cmp.Compare(weight(a.State), weight(b.State)) })

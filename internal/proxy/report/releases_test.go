@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Where ports are granted by themselves, one is gone though others of its address are served; on all hosts, when this host's
-// own addresses have let go of it.
+// A single-port Address is Gone even if other ports on its IP are served. For a host port, only
+// this host's IPs count.
 func TestAPortIsReleasedByItself(t *testing.T) {
 	at, own := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("192.0.2.20")
 	frontend := func(a netip.Addr, port uint16) lb.FrontendID {
@@ -52,8 +52,8 @@ func TestAPortIsReleasedByItself(t *testing.T) {
 	}
 }
 
-// Connections and listeners hold up the release of what they came by: that of an address, also when its holder is one no more;
-// never that of another grant.
+// Listeners and connections block the release of the Address that they use, even if they belong to
+// a former holder. They never block another Address.
 func TestWhoIsInTheWayOfARelease(t *testing.T) {
 	own := netip.MustParseAddr("192.0.2.20")
 	_, x := proxytest.LoadBalancer("shop", "web", "192.0.2.20")
@@ -73,16 +73,16 @@ func TestWhoIsInTheWayOfARelease(t *testing.T) {
 		closes            lb.FrontendID
 		want              v1alpha1.ReportedState
 	}{
-		"its own holder listens":                         {listens: frontend("shop", "web", 80), want: v1alpha1.ReportedDraining},
-		"its own holder's connections":                   {closes: frontend("shop", "web", 80), want: v1alpha1.ReportedDraining},
-		"a former holder's connections":                  {closes: frontend("shop", "old", 80), want: v1alpha1.ReportedDraining},
-		"connections from before this process":           {closes: lb.FrontendID{Address: own}, want: v1alpha1.ReportedDraining},
-		"one listens whom nothing grants that":           {listens: frontend("ops", "game", 20002), beside: []*v1alpha1.Address{y}, want: v1alpha1.ReportedDraining},
-		"another grant's holder listens":                 {listens: frontend("ops", "game", 20001), beside: []*v1alpha1.Address{y}, want: v1alpha1.ReportedGone},
-		"another grant's holder's connections":           {closes: frontend("ops", "game", 20001), beside: []*v1alpha1.Address{y}, want: v1alpha1.ReportedGone},
-		"another release's connections":                  {closes: frontend("ops", "game", 20001), releasing: []*v1alpha1.Address{leaving}, want: v1alpha1.ReportedGone},
-		"the same LoadBalancer listens by another grant": {listens: frontend("shop", "web", 80), beside: []*v1alpha1.Address{same}, want: v1alpha1.ReportedGone},
-		"the same LoadBalancer leaves both":              {closes: frontend("shop", "web", 80), releasing: []*v1alpha1.Address{sameLeaving}, want: v1alpha1.ReportedDraining},
+		"holder's listener":                        {listens: frontend("shop", "web", 80), want: v1alpha1.ReportedDraining},
+		"holder's connections":                     {closes: frontend("shop", "web", 80), want: v1alpha1.ReportedDraining},
+		"a former holder's connections":            {closes: frontend("shop", "old", 80), want: v1alpha1.ReportedDraining},
+		"connections from before this process":     {closes: lb.FrontendID{Address: own}, want: v1alpha1.ReportedDraining},
+		"listener without an allocation":           {listens: frontend("ops", "game", 20002), beside: []*v1alpha1.Address{y}, want: v1alpha1.ReportedDraining},
+		"listener of another Address":              {listens: frontend("ops", "game", 20001), beside: []*v1alpha1.Address{y}, want: v1alpha1.ReportedGone},
+		"connections of another Address":           {closes: frontend("ops", "game", 20001), beside: []*v1alpha1.Address{y}, want: v1alpha1.ReportedGone},
+		"connections of another releasing Address": {closes: frontend("ops", "game", 20001), releasing: []*v1alpha1.Address{leaving}, want: v1alpha1.ReportedGone},
+		"same LoadBalancer on another Address":     {listens: frontend("shop", "web", 80), beside: []*v1alpha1.Address{same}, want: v1alpha1.ReportedGone},
+		"same LoadBalancer releases both":          {closes: frontend("shop", "web", 80), releasing: []*v1alpha1.Address{sameLeaving}, want: v1alpha1.ReportedDraining},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &State{Program: &lb.Program{}, HostAddresses: []netip.Addr{own}, Releasing: append([]*v1alpha1.Address{x}, c.releasing...), HostAllocations: c.beside}

@@ -19,15 +19,16 @@ import (
 )
 
 const (
-	// additionsWithin is how long plain additions may wait for the last-good file.
+	// checkpointDelay is how long changes that remove nothing may wait to be written to the
+	// checkpoint.
 	additionsWithin = time.Second
-	// statusEvery is the least time between two writes of status for what somebody waits for. It is doubled after each
-	// that was waited for, up to statusMost: while everything changes, more writes hold up more than they tell.
+	// minStatusInterval is the minimum time between urgent status updates. Under continuous change,
+	// the interval doubles up to MaxStatusInterval.
 	statusEvery       = 50 * time.Millisecond
 	MaxStatusInterval = 500 * time.Millisecond
-	// statusPerProxy makes that longer in large fleets: about 100 such writes a second for a hub.
+	// statusIntervalPerProxy limits a large fleet to about 100 status updates per second in total.
 	statusPerProxy = 10 * time.Millisecond
-	// lazyStatus is how long a write of status may wait that nobody waits for.
+	// lazyStatusDelay is the delay of status updates that are not urgent.
 	lazyStatus = 500 * time.Millisecond
 )
 
@@ -56,32 +57,34 @@ type Options struct {
 // NameErrors returns the error from the last lookup of a DNS name, if any.
 type NameErrors interface{ Err(name string) error }
 
-// Reporter says what was applied: file, ProxyReports, Proxy.status, in this
-// order. One goroutine runs it.
+// Reporter records the applied state in the checkpoint, the ProxyReports and the Proxy status, in
+// that order. It runs in a single goroutine.
 type Reporter struct {
-	o    Options
-	boot string
-	log  *slog.Logger
-	own  *watch.Self
-	box  *queue
-	// inbox knows the hub again.
+	o     Options
+	boot  string
+	log   *slog.Logger
+	own   *watch.Self
+	box   *queue
 	inbox *watch.Inbox
 
-	// file is nil where none is kept.
+	// file is nil if the proxy keeps no checkpoint.
 	file *checkpoint.Writer
-	// unfiled waits for the file since unfiledSince; removal makes it wait no longer.
+	// unsaved holds the changes that are not yet in the checkpoint. removal forces an immediate
+	// write.
 	unfiled      []watch.Change
 	unfiledSince time.Time
 	removal      bool
-	// fileFails is why the file can't be written now. unheard is the era of which it was logged that its hub hears nothing therefore; -1: of none.
+	// checkpointErr is the current checkpoint error. markerErrGeneration is the watch generation in
+	// which a marker error was last logged, or -1.
 	fileFails error
 	unheard   int
 
-	// state is the newest that was posted.
+	// state is the most recently submitted State.
 	state       *State
 	healthDirty bool
 
-	// hubUID is "" while this boot is not registered. era is the hub's in which it is, spoken its copy for the Lease.
+	// hubUID is empty until this process registers in the current watch generation.
+	// registeredGeneration shares that generation with the Lease goroutine.
 	hubUID   string
 	era      int
 	spoken   atomic.Int64
@@ -89,18 +92,20 @@ type Reporter struct {
 
 	reports reports
 	status  status
-	// writers of reports.
+	// writers tracks the goroutines that write ProxyReports.
 	writers sync.WaitGroup
 
-	// published is what the Lease may repeat: its exceptions are written, and status says so.
+	// published holds the versions that the Lease may advertise, because their ProxyReports and
+	// status are written.
 	published atomic.Pointer[published]
-	// interval is the least time between two writes of status, in nanoseconds; the lease sets it.
+	// interval is the minimum time between status updates, in nanoseconds. The Lease goroutine sets
+	// it.
 	interval atomic.Int64
 	// due is when the reporter runs next without a signal.
 	due time.Time
 }
 
-// published is how far the proxy is through, and the seq of the status that belongs to it.
+// published pairs applied resource versions with the status.sequence that they belong to.
 type published struct {
 	through v1alpha1.ResourceVersions
 	seq     int64
@@ -160,14 +165,15 @@ func (r *Reporter) Persisted() bool {
 	return s == nil || !s.FromHub && s.Fence == nil || len(r.unfiled) == 0 && !r.removal && r.file.FreezeSaved()
 }
 
-// step does what is due, and returns when something will be; zero: not by itself.
+// step performs the writes that are due. It returns the time of the next run, or zero if none is
+// scheduled.
 func (r *Reporter) step(ctx context.Context) time.Time {
 	now := time.Now()
 	if p := r.box.take(); p != nil {
 		r.take(p, now)
 		if r.file != nil && p.Health && p.State.Program != nil && p.State.Fence == nil {
 			if err := r.file.SaveHealth(p.State.Program.Health); err != nil {
-				r.log.Warn("a restart will ask of no check what it found", "err", err)
+				r.log.Warn("failed to save health check results; unhealthy targets may briefly receive traffic after a restart", "err", err)
 			}
 		}
 	}
@@ -179,11 +185,11 @@ func (r *Reporter) step(ctx context.Context) time.Time {
 		return time.Time{}
 	default:
 		r.failures++
-		// Hub away is a normal state; it is said once, and when it is over.
+		// Hub outages are expected, so only the first failure is a warning.
 		if r.failures == 1 {
-			r.log.Warn("hub can't be told", "err", err)
+			r.log.Warn("failed to report proxy status to the hub", "err", err)
 		}
-		r.log.Debug("hub still can't be told", "err", err, "failures", r.failures)
+		r.log.Debug("retrying the status report to the hub", "err", err, "failures", r.failures)
 		r.o.Metrics.write("failed", "any")
 		pause := backoff.Exponential(50*time.Millisecond, 2*time.Second, r.failures)
 		again = wake.Earlier(again, now.Add(r.o.Jitter(pause, 0.5, 1)))
@@ -206,8 +212,7 @@ func (r *Reporter) take(p *Update, now time.Time) {
 	}
 }
 
-// tell does what is due. An error means that the hub can't be reached, or that
-// the file can't be kept and so little may be said.
+// sync updates the checkpoint and then the hub.
 func (r *Reporter) tell(ctx context.Context, now time.Time) (again time.Time, err error) {
 	era, _ := r.inbox.Generation()
 	again, r.fileFails = r.keepFile(now)
@@ -227,37 +232,40 @@ func (r *Reporter) tell(ctx context.Context, now time.Time) (again time.Time, er
 	return again, errors.Join(r.fileFails, err)
 }
 
-// maySpeak says that this hub may be told something. Where the file can't be written, that is only a hub that took the first
-// one's place, or the first one again after that; and the former not before the file's mark says so, which is tried here.
+// canWriteHub reports whether the Reporter may write to the hub. While the checkpoint is
+// unwritable, that is allowed only after a hub change. A frozen proxy must first record the change
+// in the marker file, which canWriteHub attempts.
 func (r *Reporter) maySpeak(era int) (may bool, unmarked error) {
 	switch {
 	case r.fileFails == nil:
 		return true, nil
 	case r.state != nil && r.state.Fence != nil:
-		return false, nil // The file is to be gone first.
+		return false, nil // A fenced proxy must delete its checkpoint first.
 	case !r.file.Frozen():
 		return era != r.era, nil
 	}
 	err := r.file.WriteMarker()
 	if err != nil && r.unheard != era {
 		r.unheard = era
-		r.log.Error("hub has changed, and hears nothing from this proxy: neither the last-good file nor its mark can be written; free space there", "err", err)
+		r.log.Error("cannot report to the restored or replaced hub because the checkpoint and its marker are unwritable; free disk space in the state directory", "err", err)
 	}
 	return err == nil, err
 }
 
-// provesNothing says that what is said now would have nobody give away anything.
+// acknowledgesNothing reports whether the next status would have no applied resource versions, so
+// that it cannot cause a release.
 func (r *Reporter) provesNothing() bool {
 	return r.state == nil || r.state.Generation != r.era || r.state.Frozen.BlocksAcknowledgement()
 }
 
-// say tells the hub what is due, once the file says what it must of that era.
+// syncHub registers the proxy if needed, and writes the ProxyReports and the status. The hub
+// identity of this watch generation must already be on disk.
 func (r *Reporter) say(ctx context.Context, now time.Time, era int) (again time.Time, err error) {
 	if !r.inbox.Verified() {
-		return again, nil // Another hub must not take this for its own; the answer wakes.
+		return again, nil // The Reporter is woken when verification finishes.
 	}
 	if next, _ := r.inbox.Generation(); next != era {
-		return now, nil // The hub has become another meanwhile: the file says so first.
+		return now, nil // The hub changed again, which must be saved first.
 	}
 	r.lookForOthers(now)
 	if era != r.era {
@@ -288,8 +296,8 @@ func (r *Reporter) say(ctx context.Context, now time.Time, era int) (again time.
 	return wake.Earlier(again, due), err
 }
 
-// keepFile brings the last-good file up to date: at once and synced if
-// something was removed, since that will be reported.
+// syncCheckpoint updates the checkpoint. Removals are synced immediately, because they are about to
+// be acknowledged.
 func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
 	if r.file == nil {
 		return time.Time{}, nil
@@ -305,7 +313,7 @@ func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
 		r.file.Stage(r.unfiled)
 		r.unfiled, r.removal = nil, false
 		if err := r.file.Remove(); err != nil {
-			r.log.Error("last-good file can't be removed; nothing is reported meanwhile", "err", err)
+			r.log.Error("failed to remove checkpoint; status reporting is paused", "err", err)
 			return time.Time{}, err
 		}
 		return time.Time{}, nil
@@ -325,11 +333,11 @@ func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
 	}
 	began := time.Now()
 	if err := r.file.Write(r.unfiled, r.state.Versions, durable); err != nil {
-		// Its changes are in memory, and the next write is of the whole file.
+		// The Writer keeps the changes and rewrites the whole file next time.
 		r.unfiled = nil
 		r.removal = true
 		if r.o.Metrics.filed(err, time.Since(began)); r.failures == 0 {
-			r.log.Error("last-good file can't be written; nothing is reported meanwhile", "err", err)
+			r.log.Error("failed to write checkpoint; status reporting is paused", "err", err)
 		}
 		return time.Time{}, err
 	}
@@ -338,31 +346,32 @@ func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
 	return time.Time{}, nil
 }
 
-// filed logs why what nobody waits for can't be filed.
+// logCheckpointError returns err, and logs it if it is the first failure in a row.
 func (r *Reporter) filed(err error) error {
 	if err != nil && r.failures == 0 {
-		r.log.Error("last-good file can't be written; nothing is reported meanwhile", "err", err)
+		r.log.Error("failed to write checkpoint; status reporting is paused", "err", err)
 	}
 	return err
 }
 
-// startAnew forgets what the hub before this one knew of this proxy.
+// resetRegistration discards the state that belongs to the previous watch generation.
 func (r *Reporter) startAnew(era int) {
 	r.era, r.hubUID, r.status.object = era, "", nil
 	r.status.other, r.status.registered = "", time.Time{}
 	r.reports.reset()
 	if f := r.inbox.Frozen(); f != nil {
-		r.log.Error("hub has changed; what was served is served on", "reason", f.Reason, "because", f.Message)
+		r.log.Error("hub was restored or replaced; serving the last known configuration", "reason", f.Reason, "message", f.Message)
 	}
 }
 
-// gone says that the Proxy object that this boot registered was deleted.
+// isProxyDeleted reports whether this process's Proxy object has been deleted.
 func (r *Reporter) gone() bool {
 	px, listed := r.own.Latest()
 	return listed && px == nil
 }
 
-// unreachable says that an error is not the hub's answer about one object, but no answer, or that it answers nobody now.
+// isUnreachable reports whether err suggests a problem with the hub as a whole, not with one
+// object.
 func unreachable(err error) bool {
 	var answer apierrors.APIStatus
 	return !errors.As(err, &answer) || apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err) ||

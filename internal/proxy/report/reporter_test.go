@@ -40,7 +40,7 @@ func TestWithoutAFileNothingWaitsForIt(t *testing.T) {
 		}
 	}
 	if len(r.unfiled) > 0 {
-		t.Errorf("%d changes wait for a file that is not kept", len(r.unfiled))
+		t.Errorf("got %d buffered changes, want 0", len(r.unfiled))
 	}
 }
 
@@ -49,15 +49,15 @@ func TestAnEpochIsSaidWithWhatIsSaidOfTheHub(t *testing.T) {
 	in.Adopt(0, 4, 0)
 	r := &Reporter{inbox: in, state: &State{Epoch: 3, Frozen: &recovery.Frozen{}}}
 	if n := r.epoch(); n != 3 {
-		t.Errorf("epoch %d is said while what is served is of 3", n)
+		t.Errorf("epoch = %d, want 3 from the State", n)
 	}
 	r.era = 1
 	if n := r.epoch(); n != 4 {
-		t.Errorf("epoch %d is said of another era", n)
+		t.Errorf("epoch = %d in a new watch generation, want 4", n)
 	}
 }
 
-// The hub becomes another after the file was kept, and before that one is told anything.
+// The hub changes between the checkpoint write and the first write to the hub.
 func TestAHubThatChangesHearsNothingBeforeTheFileSaysSo(t *testing.T) {
 	hub, dir := &emptyHub{}, t.TempDir()
 	r := testReporter(hub, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
@@ -75,7 +75,7 @@ func TestAHubThatChangesHearsNothingBeforeTheFileSaysSo(t *testing.T) {
 	if _, err := r.say(context.Background(), time.Now(), 0); err != nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
-	// A registration that was about to begin reads the other hub, and not the one that it was for.
+	// A registration for the previous watch generation must fail too.
 	if err := r.register(context.Background()); err == nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
@@ -83,14 +83,14 @@ func TestAHubThatChangesHearsNothingBeforeTheFileSaysSo(t *testing.T) {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
 	if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != v1alpha1.ReasonHubReplaced {
-		t.Errorf("the file: %v, %+v", err, g)
+		t.Errorf("got error %v and checkpoint %+v, want it frozen", err, g)
 	}
 }
 
 func testReporter(hub watch.Hub, f *checkpoint.Writer) *Reporter {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	o := Options{Name: "edge-1", Pool: "edge", Hub: hub, Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry(), nil)}
-	return New(o, "boot", in, watch.NewSelf(in), f)
+	return New(o, "instanceID", in, watch.NewSelf(in), f)
 }
 
 // emptyHub is a hub without objects that accepts a registration.
@@ -125,14 +125,14 @@ func TestAReportWhoseAnswerWasLostIsNamed(t *testing.T) {
 	}
 	s.stands(of("another", "7"))
 	if s.version != "" || s.unsaid {
-		t.Errorf("another boot's report counts: version %q", s.version)
+		t.Errorf("version = %q after another instance's report, want none", s.version)
 	}
 	s.stands(of("this", "8"))
 	if s.version != "8" || !s.unsaid {
-		t.Errorf("version %q, unsaid %v", s.version, s.unsaid)
+		t.Errorf("version = %q, statusStale = %v; want 8, true", s.version, s.unsaid)
 	}
 	s.believe("prod", watch.NewReportEvent(of("this", "9")))
 	if s.version != "9" {
-		t.Errorf("version %q after the watch told of it", s.version)
+		t.Errorf("version = %q after the watch event, want 9", s.version)
 	}
 }

@@ -15,46 +15,49 @@ import (
 )
 
 const (
-	// healthEvery and countsEvery are the least times between two writes of one report for its less urgent news.
+	// These intervals rate-limit updates of a ProxyReport that change only health or connection
+	// counts.
 	healthEvery = time.Second
 	countsEvery = 5 * time.Second
-	// emptyFor is how long a report that had proof in it stays, empty, before it is deleted: a deletion has no version that readers could wait for.
+	// emptyReportTTL is how long an emptied report is kept before it is deleted. Gone entries are
+	// cleared with an update, because a deletion has no resource version for readers to wait for.
 	emptyFor = 10 * time.Second
-	// absentFor is how long a namespace that is terminating or gone is left alone.
+	// absentRetryDelay is the time between write attempts in a missing or terminating namespace.
 	absentFor = 30 * time.Second
-	// heldFrom and heldUpTo bound the pause before a report that can't be written is tried again.
+	// Failed ProxyReport writes are retried with backoff in this range.
 	heldFrom = 500 * time.Millisecond
 	heldUpTo = time.Minute
-	// writersAtOnce bounds the reports that are written at the same time, those of held namespaces apart.
+	// maxConcurrentWrites limits parallel ProxyReport writes. Failing namespaces have a separate
+	// limit of the same size.
 	writersAtOnce = 8
 )
 
-// reports is what stands in the hub, as far as this process knows.
+// reports caches this proxy's ProxyReports by namespace and tracks their writes.
 type reports struct {
 	name, boot string
 	have       map[string]*report
 	held       map[string]*hold
-	// heard is what others made of them, and is not yet in have.
+	// events holds watch events that are not yet merged into current.
 	heard map[string]watch.ReportEvent
-	// flying are the writes without an answer, landed those whose answer was not yet taken in.
+	// inFlight holds the running writes, and completed holds the results that are not yet processed.
 	flying map[string]*task
 	landed *landing
-	// missed counts writes in a row that failed as if the hub were away, though it was not.
+	// missed counts a namespace's consecutive connectivity errors while other requests succeeded.
 	missed map[string]int
-	// gates bound the writes of plain and of held namespaces.
+	// semaphores limit the writes to working (0) and failing (1) namespaces.
 	gates [2]chan struct{}
-	// version is the highest of a write of this boot.
+	// version is the highest resource version of a ProxyReport that this process wrote.
 	version string
-	// unsaid: something was written that status doesn't cover yet.
+	// statusStale is true if the Proxy status does not include version yet.
 	unsaid bool
-	// proved: what was written is waited for.
+	// statusUrgent is true if the manager may be waiting for one of those writes.
 	proved bool
-	// reread: the hub may have lost something.
+	// needsRelist is true if the cache may differ from the hub.
 	reread     bool
 	exceptions *exceptions
 }
 
-// reset forgets what stands in the hub: it is another one.
+// reset clears the cache after a hub restore or replacement.
 func (s *reports) reset() {
 	s.have, s.held, s.heard, s.missed = map[string]*report{}, map[string]*hold{}, map[string]watch.ReportEvent{}, map[string]int{}
 	s.version, s.unsaid, s.proved, s.reread = "", false, false, true
@@ -62,13 +65,14 @@ func (s *reports) reset() {
 
 // report is one namespace's ProxyReport.
 type report struct {
-	// object is as it was read or written; nil: there is none.
+	// object is the last version that was read or written, or nil if none exists.
 	object  *v1alpha1.ProxyReport
 	content content
 	written time.Time
-	// absent: the namespace takes nothing any more, which counts as written until this time, but for what is refused.
+	// absent is the time of the next attempt if the namespace is missing or terminating. Until then,
+	// the content counts as written unless it has rejected or degraded entries.
 	absent time.Time
-	// foreign: it is so by somebody else's hand.
+	// modifiedExternally is true if another client made the last change.
 	foreign bool
 }
 
@@ -76,7 +80,8 @@ func contentOf(o *v1alpha1.ProxyReport) content {
 	return content{Refused: o.Refused, Without: o.ServedWithout, Members: o.Members, Addresses: o.Addresses, Serves: o.Serves, Missing: o.ServesMissing, Truncated: o.Truncated}
 }
 
-// hold is a namespace whose report can't be written. It is tried again at next, zero while it is tried.
+// retryState is the backoff of a namespace whose report cannot be written. next is zero during an
+// attempt.
 type hold struct {
 	next    time.Time
 	retries int
@@ -90,11 +95,11 @@ func newReports(o Options, boot string) reports {
 	}
 }
 
-// heldNames are the namespaces in which nothing is proven, those beside included.
+// unconfirmedNamespaces returns the sorted namespaces whose reports are out of date, plus extra.
 func (s *reports) heldNames(beside []string) []string {
 	all := append(slices.Collect(maps.Keys(s.held)), beside...)
 	for ns, r := range s.have {
-		// It may be there anew, and what is refused would be taken for served.
+		// If the namespace is recreated, the missing report would make rejected ports look served.
 		if r.object == nil && len(r.content.Refused)+len(r.content.Without) > 0 {
 			all = append(all, ns)
 		}
@@ -103,8 +108,8 @@ func (s *reports) heldNames(beside []string) []string {
 	return slices.Compact(all)
 }
 
-// writeReports writes what differs and is due. It returns when more is due. An
-// error means that the hub can't be reached.
+// writeReports writes the ProxyReports that are due, and returns when to run next. It fails only if
+// the hub is unreachable.
 func (r *Reporter) writeReports(ctx context.Context, now time.Time) (again time.Time, err error) {
 	s := &r.reports
 	r.settle(s.landed.take(), now)
@@ -117,7 +122,7 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (again time.
 	s.hear(r.own.TakeReports())
 	state := r.state
 	if state.Fence != nil || state.Generation != r.era {
-		state = &State{Program: state.Program} // What it says besides is not so, or is of another hub.
+		state = &State{Program: state.Program} // The other fields are invalid while fenced or after a hub change.
 	}
 	want, wantAgain := s.exceptions.of(state, now, r.healthDirty)
 	r.healthDirty = false
@@ -143,11 +148,13 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (again time.
 	return again, err
 }
 
-// absentIn says that the hub took no report of a namespace, because it hasn't that or deletes it.
+// isNamespaceAbsent reports whether the namespace has no report because it is missing or
+// terminating.
 func (s *reports) absentIn(ns string) bool { return s.have[ns] != nil && s.have[ns].object == nil }
 
-// sayMissing has the report of fairlead-system, which every hub has, say what is served against the ledger in namespaces that
-// take no report: absent says of which. What doesn't fit follows, once the ledger has what does.
+// addOrphanedClaims copies the address claims of absent namespaces to the report in
+// fairlead-system, which always exists. Claims beyond MaxEntries follow once the manager has
+// restored the earlier ones.
 func sayMissing(want map[string]*content, absent func(namespace string) bool) {
 	var out []v1alpha1.MissingServedAddress
 	for ns, c := range want {
@@ -173,7 +180,7 @@ func sameMissing(a, b v1alpha1.MissingServedAddress) bool {
 	return a.Namespace == b.Namespace && sameServed(a.ServedAddress, b.ServedAddress)
 }
 
-// namespaces are those in which something is wanted, stands, or could not be written.
+// namespaces returns the namespaces that need a report, have one, or have a failed write.
 func (s *reports) namespaces(want map[string]*content) []string {
 	all := map[string]struct{}{}
 	for ns := range want {
@@ -194,10 +201,10 @@ func (s *reports) forget(ns string) {
 	delete(s.missed, ns)
 }
 
-// due says what is to be written now in a namespace, or when.
+// due returns the write to perform now in a namespace, or else the time at which one is due.
 func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time) {
 	if s.flying[ns] != nil {
-		return nil, time.Time{} // its answer comes first
+		return nil, time.Time{} // Wait for the running write.
 	}
 	if want == nil {
 		want = &content{}
@@ -213,7 +220,7 @@ func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time
 		delete(s.have, ns)
 		return nil, time.Time{}
 	case have.object != nil && have.object.Boot != s.boot:
-	case now.Before(have.absent) && have.content.differs(want) != proof: // What else is to be said may be of a namespace made anew.
+	case now.Before(have.absent) && have.content.differs(want) != proof: // Urgent changes skip the delay, since the namespace may have been recreated.
 		return nil, have.absent
 	case have.object != nil && want.empty() && have.content.empty():
 		at = have.written.Add(emptyFor)
@@ -231,7 +238,7 @@ func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time
 		}
 	}
 	if due := have.written.Add(healthEvery); have.foreign && due.After(at) {
-		at = due // against somebody who goes on about it
+		at = due // Avoid a hot loop with another writer.
 	}
 	if h := s.held[ns]; h != nil && h.next.After(at) {
 		at = h.next
@@ -242,18 +249,20 @@ func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time
 	return &task{namespace: ns, want: want, have: have, news: have.content.differs(want)}, time.Time{}
 }
 
-// stands notes a report that was read. One of this boot may be of a write whose answer was lost: readers must wait for it, too.
+// observeVersion records the resource version of a report from this process. This covers writes
+// that succeeded but whose response was lost.
 func (s *reports) stands(o *v1alpha1.ProxyReport) {
 	if o.Boot == s.boot && watch.Newer(o.ResourceVersion, s.version) {
 		s.version, s.unsaid = o.ResourceVersion, true
 	}
 }
 
-// readReports learns what stands in the hub under this proxy's name, by whatever boot.
+// readReports reloads all ProxyReports with this proxy's name, including those of earlier
+// processes.
 func (r *Reporter) readReports(ctx context.Context) error {
 	list, err := r.o.Hub.ListReports(ctx, r.o.Name)
 	if err != nil {
-		return fmt.Errorf("listing own reports: %w", err)
+		return fmt.Errorf("listing ProxyReports: %w", err)
 	}
 	have := map[string]*report{}
 	for i := range list {
@@ -267,15 +276,15 @@ func (r *Reporter) readReports(ctx context.Context) error {
 	}
 	for ns, old := range r.reports.have {
 		if have[ns] == nil && !old.absent.IsZero() {
-			have[ns] = old // That nothing stands there is known, and why.
+			have[ns] = old // Remember that the namespace is absent.
 		}
 	}
 	r.reports.have, r.reports.reread = have, false
 	return nil
 }
 
-// hear takes in what others made of the reports. What the proxy's own writes
-// made is known already, by its version.
+// applyEvents merges watch events into the cache. Events for this process's writes have a known
+// version and are ignored.
 func (s *reports) hear(h watch.ReportEvents) {
 	if h.Listed != nil {
 		for ns := range s.have {
@@ -291,14 +300,14 @@ func (s *reports) hear(h watch.ReportEvents) {
 	}
 	for ns, x := range s.heard {
 		if s.flying[ns] != nil {
-			continue // its answer comes first
+			continue // Wait for the running write.
 		}
 		delete(s.heard, ns)
 		s.believe(ns, x)
 	}
 }
 
-// believe makes one namespace's report known as it was heard of, unless that is old.
+// applyEvent updates one namespace's cached report, unless the event is stale.
 func (s *reports) believe(ns string, x watch.ReportEvent) {
 	have := s.have[ns]
 	known := have != nil && have.object != nil

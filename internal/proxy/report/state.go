@@ -16,40 +16,41 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// State is what runs after an Apply, whole: what the reporter speaks of. It
-// is immutable.
+// State is an immutable snapshot of the proxy after an Apply.
 type State struct {
-	// Versions is the input vector of Program; empty while nothing of the hub's view was applied.
+	// Versions are the resource versions that Config reflects. They are empty until the hub's objects
+	// are applied.
 	Versions watch.Versions
-	// FromHub: Program was built from a complete view of the hub, not from the file.
+	// FromHub is true if Config was built after the initial sync, not from the checkpoint.
 	FromHub bool
-	// Frozen is how the hub has changed since; nil: it has not. Era is the hub's that Versions are of.
+	// Frozen is non-nil during a resync after a hub restore or replacement. Generation is the watch
+	// generation that Versions belong to.
 	Frozen     *recovery.Frozen
 	Generation int
 	Epoch      int64
 	Fence      *v1alpha1.Fence
-	// Leaving: nothing is served, as if fenced, because the proxy leaves.
+	// Decommissioning is true if the proxy serves nothing because it is being decommissioned.
 	Leaving bool
 	Program *lb.Program
-	// Refused by the data plane, at Apply.
+	// Rejected lists the ports that the data plane could not apply.
 	Refused []lb.Problem
 	// Failures are the latest results of the diagnoser.
 	Failures map[lb.ObjectRef]lb.Problem
-	// Observation was made after Apply.
+	// Observation holds the data plane's connection counts after the Apply.
 	Observation dataplane.Observation
-	// Checks are the TargetGroups' own.
+	// Checks holds the health checks that are set on TargetGroups.
 	Checks ownChecks
-	// Draining are the TargetGroups with a target that is to be drained.
+	// Draining lists the TargetGroups that have a draining target.
 	Draining []*v1alpha1.TargetGroup
-	// Releasing are this pool's addresses that nobody may serve any more; Own are this host's, and Beside is what is granted
-	// at those, by address or on all hosts.
+	// Releasing lists this proxy pool's Addresses in phase Releasing. HostAllocations lists the
+	// Addresses that are allocated on HostAddresses, the IPs of this host.
 	Releasing, HostAllocations []*v1alpha1.Address
 	HostAddresses              []netip.Addr
-	// ApplyError is why the last Apply failed; Program is then the one before it.
+	// ApplyError is the error from the last Apply. If it is set, Config is the last successful one.
 	ApplyError error
 }
 
-// frontends counts what is served: what the data plane refused is not.
+// frontends returns the number of frontends that the data plane accepted.
 func (s *State) frontends() int {
 	n := 0
 	for _, t := range s.Program.Tenants {
@@ -58,39 +59,39 @@ func (s *State) frontends() int {
 	return max(n-len(s.Refused), 0)
 }
 
-// Index keeps the objects that reports speak of, besides the Program.
+// Index tracks the TargetGroups and Addresses that ProxyReports need in addition to the Config.
 type Index struct {
 	pool      string
 	draining  map[watch.Key]*v1alpha1.TargetGroup
 	releasing map[watch.Key]*v1alpha1.Address
-	// own addresses of this host; beside are the grants at them.
-	own    []netip.Addr
-	beside map[watch.Key]*v1alpha1.Address
-	// The lists are made anew when the maps changed; served shares them.
+	own       []netip.Addr
+	beside    map[watch.Key]*v1alpha1.Address
+	// States share these lists, so they are replaced, never modified.
 	drainingList  []*v1alpha1.TargetGroup
 	releasingList []*v1alpha1.Address
-	// besideList is made anew when it is asked for: there may be thousands.
+	// hostAllocationList is rebuilt lazily, because it can have thousands of entries.
 	besideList   []*v1alpha1.Address
 	besideTurned bool
 	checks       map[string]map[string]*clusterv1.HealthCheck
-	// checksList is what checks were when they were asked for last, turned are the namespaces that have others since.
+	// checksList is the last snapshot of checks. dirty marks the namespaces that changed since.
 	checksList ownChecks
 	turned     map[string]bool
 }
 
-// ownChecks are those that TargetGroups have themselves, by namespace and name. They are immutable.
+// groupChecks is an immutable map of the TargetGroups' health checks, by namespace and name.
 type ownChecks map[string]*namespaceChecks
 
 type namespaceChecks struct {
 	of map[string]*clusterv1.HealthCheck
 }
 
-// ofTargetGroup says that what was found out in a way says something of a TargetGroup, and not of single LoadBalancers that
-// have another check; c may be nil.
+// isGroupCheck reports whether check belongs to the named TargetGroup, as opposed to a LoadBalancer
+// that overrides it. c may be nil.
 func (c *namespaceChecks) ofTargetGroup(name, check string) bool {
 	return c == nil || translate.OfTargetGroup(c.of[name], check)
 }
 
+// NewIndex returns an empty Index for a proxy pool and this host's addresses.
 func NewIndex(pool string, own []netip.Addr) *Index {
 	return &Index{pool: pool, own: own, draining: map[watch.Key]*v1alpha1.TargetGroup{}, releasing: map[watch.Key]*v1alpha1.Address{}, beside: map[watch.Key]*v1alpha1.Address{}, checks: map[string]map[string]*clusterv1.HealthCheck{}, turned: map[string]bool{}}
 }
@@ -104,7 +105,7 @@ func (w *Index) Describe(s *State) {
 	}
 }
 
-// noteCheck takes a TargetGroup's own check in; nil: it has none.
+// setCheck records a TargetGroup's health check, or removes it if c is nil.
 func (w *Index) noteCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	in := w.checks[k.Namespace]
 	switch {
@@ -122,7 +123,7 @@ func (w *Index) noteCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	w.turned[k.Namespace] = true
 }
 
-// ownChecks are made anew where they changed.
+// groupChecks returns a snapshot of the checks. Unchanged namespaces keep their pointers.
 func (w *Index) ownChecks() ownChecks {
 	if len(w.turned) == 0 {
 		return w.checksList
@@ -144,7 +145,7 @@ func (w *Index) ownChecks() ownChecks {
 	return next
 }
 
-// Apply takes a change in.
+// Apply updates the index with a change.
 func (w *Index) Apply(c watch.Change) {
 	switch c.Resource {
 	case watch.TargetGroups:
@@ -172,7 +173,8 @@ func (w *Index) Apply(c watch.Change) {
 	}
 }
 
-// noteBeside takes in what is granted at this host's own addresses; nil: it is gone.
+// updateHostAllocation indexes a if it is allocated on one of this host's IPs. a is nil after a
+// deletion.
 func (w *Index) noteBeside(k watch.Key, a *v1alpha1.Address) {
 	if a != nil && !translate.GrantedAtHost(a, w.pool, w.own) {
 		a = nil
@@ -182,7 +184,6 @@ func (w *Index) noteBeside(k watch.Key, a *v1alpha1.Address) {
 	}
 }
 
-// grantedBeside is what is granted at this host's own addresses.
 func (w *Index) grantedBeside() []*v1alpha1.Address {
 	if w.besideTurned {
 		w.besideList, w.besideTurned = slices.Collect(maps.Values(w.beside)), false
@@ -199,7 +200,7 @@ func drainsAny(tg *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// keep sets or, for nil, deletes; it says whether the map is different now.
+// setOrDelete stores o, or deletes the key if o is nil. It reports whether it modified m.
 func keep[T any](m map[watch.Key]*T, k watch.Key, o *T) bool {
 	if o == nil {
 		if m[k] == nil {

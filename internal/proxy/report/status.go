@@ -18,49 +18,56 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Reasons of a Proxy's condition Ready.
+// Reasons for a Proxy's Ready condition.
 const (
-	// ReasonStarting: wait; nothing was applied yet.
+	// ReasonStarting: the proxy has not applied the hub's configuration yet; wait.
 	ReasonStarting = "Starting"
-	// ReasonServing asks nothing of anybody.
+	// ReasonServing: the proxy is serving traffic; no action is needed.
 	ReasonServing = "Serving"
-	// ReasonFenced: spec.fenced is set, so it serves nothing; take that out once the proxy may serve again.
+	// ReasonFenced: the proxy serves no traffic because spec.fenced is set; remove the field when it
+	// may serve again.
 	ReasonFenced = "Fenced"
-	// ReasonLeaving: it was asked to leave, serves nothing new, and waits for what is open; wait.
+	// ReasonLeaving: the proxy is being decommissioned and accepts no new connections; wait for the
+	// open ones to close.
 	ReasonLeaving = "Leaving"
-	// ReasonLeft: it has left; start it again, or delete this Proxy.
+	// ReasonLeft: the proxy is decommissioned; start it again or delete this Proxy.
 	ReasonLeft = "Left"
-	// ReasonApplyFailed: the data plane takes no new Program, and what it had runs on; the message and the proxy's log say why.
+	// ReasonApplyFailed: the data plane cannot apply the new configuration and keeps the previous
+	// one; check the message and the proxy's logs.
 	ReasonApplyFailed = "ApplyFailed"
-	// ReasonFileFailed: the last-good file can't be written, so nothing new is reported, and nothing is given up; free space on its disk, or mend what the message names.
+	// ReasonFileFailed: the proxy cannot write its checkpoint, so it acknowledges no changes or
+	// releases; free disk space or fix the error in the message.
 	ReasonFileFailed = "FileFailed"
-	// ReasonDuplicateName: another process reports under the same name; give each its own.
+	// ReasonDuplicateName: two processes use the same proxy name; give each a unique --name.
 	ReasonDuplicateName = "DuplicateName"
 )
 
 const (
-	// Between two processes of one name, each writes only after these pauses, until the other was not seen for othersFor.
+	// When two processes share a name, each backs off in this range before it overwrites the other's
+	// status. The conflict ends when the other has not written for duplicateTimeout.
 	claimFrom = 10 * time.Second
 	claimUpTo = time.Minute
 	othersFor = 2 * time.Minute
-	// registerEvery is the least time between two registrations, whoever undoes them.
+	// minRegisterInterval prevents a hot loop if another client keeps deleting or resetting the
+	// Proxy.
 	registerEvery = time.Second
 )
 
-// status is the Proxy object as far as this process knows, and when it is to be written.
+// status caches the Proxy object and schedules its status updates.
 type status struct {
-	// object is the newest that was read or written.
+	// object is the latest version that was read or written.
 	object *v1alpha1.Proxy
-	// urgent and lazySince are reasons to write; written is when that was last done, pause how long it is left so at least.
+	// An urgent update is due at written plus pause. A lazy update is due lazyStatusDelay after
+	// lazySince.
 	urgent    bool
 	lazySince time.Time
 	written   time.Time
 	pause     time.Duration
-	// seq is the highest that was read or written; registered is when this boot was written last.
+	// seq is the highest status.sequence seen. registered is the time of the last registration.
 	seq        int64
 	registered time.Time
 
-	// other is the boot of another process that was seen writing under this name, at otherAt.
+	// duplicateID is the instance ID of another process with this name, last seen at duplicateSeen.
 	other      string
 	otherAt    time.Time
 	claimAt    time.Time
@@ -80,7 +87,8 @@ func (s *status) lazy(now time.Time) {
 	}
 }
 
-// wrote notes a write, and how long the next one waits: every, but longer while one follows the other.
+// recordWrite sets the delay before the next update. It starts at interval and doubles while
+// updates are frequent.
 func (s *status) wrote(now time.Time, every time.Duration) {
 	if now.Sub(s.written) < 2*s.pause {
 		s.pause = max(every, min(2*s.pause, MaxStatusInterval))
@@ -90,14 +98,14 @@ func (s *status) wrote(now time.Time, every time.Duration) {
 	s.written = now
 }
 
-// register makes this boot stand in the Proxy object, creating it if need be.
+// register creates the Proxy if needed and writes this process's instance ID to its status.
 func (r *Reporter) register(ctx context.Context) error {
 	uid, err := r.o.Hub.UID(ctx)
 	if err != nil {
 		return fmt.Errorf("reading the hub's UID: %w", err)
 	}
 	px, err := r.o.Hub.GetProxy(ctx, r.o.Name)
-	// The hub was confirmed, and may have become another since. What others do to a Proxy that was written, its watch says.
+	// Check the hub's identity again, because it may have changed since it was verified.
 	if written := r.status.object != nil; (err == nil || apierrors.IsNotFound(err)) && !r.inbox.Matches(r.era, answerOf(uid, px, err), written) {
 		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnsure)
 	}
@@ -119,11 +127,11 @@ func (r *Reporter) register(ctx context.Context) error {
 		Boot: r.boot, Seq: r.status.seq, HubUID: uid, Version: cut(r.o.Version, 63), Dataplane: r.o.Dataplane, Phase: v1alpha1.ProxyStarting,
 	}
 	px.Status.Epoch, px.Status.ThawedEpoch = r.epoch(), r.inbox.Identity().ResyncedEpoch
-	setReady(&px.Status, metav1.ConditionFalse, ReasonStarting, "it lists the hub's objects and applies them")
+	setReady(&px.Status, metav1.ConditionFalse, ReasonStarting, "the proxy is loading its configuration from the hub")
 	r.setHubChanged(&px.Status)
 	px, err = r.o.Hub.UpdateProxyStatus(ctx, px)
 	if err != nil {
-		return fmt.Errorf("registering boot of proxy %s: %w", r.o.Name, err)
+		return fmt.Errorf("initializing the status of Proxy %s: %w", r.o.Name, err)
 	}
 	if !r.inbox.RecordWrite(r.era, uid, px.UID, px.Status.Seq) {
 		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnsure)
@@ -134,16 +142,15 @@ func (r *Reporter) register(ctx context.Context) error {
 	r.status.urgent = r.state != nil && r.state.FromHub
 	r.reports.reread = true
 	r.own.SetRegistered(r.era, px)
-	r.log.Info("registered", "proxy", r.o.Name, "hub", uid, "seq", px.Status.Seq)
+	r.log.Info("registered with the hub", "proxy", r.o.Name, "hub", uid, "sequence", px.Status.Seq)
 	return nil
 }
 
-// speaks says that a Proxy's spec is this process's.
+// matchesSpec reports whether the Proxy's spec matches the options.
 func (o *Options) speaks(px *v1alpha1.Proxy) bool {
 	return px.Spec.Pool == o.Pool && px.Spec.Zone == o.Zone && slices.Equal(px.Spec.Addresses, o.ownAddresses())
 }
 
-// ownAddresses are as the Proxy's spec has them.
 func (o *Options) ownAddresses() []string {
 	var out []string
 	for _, a := range o.Addresses {
@@ -152,20 +159,20 @@ func (o *Options) ownAddresses() []string {
 	return out
 }
 
-// lookForOthers takes in what the watch says of the own object: another boot in
-// it means that another process reports under the same name.
+// checkExternalChanges processes changes that other clients made to the Proxy. A different instance
+// ID means that another process uses the same name.
 func (r *Reporter) lookForOthers(now time.Time) {
 	if px, _ := r.own.Latest(); px != nil && r.status.object != nil && watch.Newer(px.ResourceVersion, r.status.object.ResourceVersion) {
 		r.seen(px, now)
 	}
 	if s := &r.status; s.other != "" && now.Sub(s.otherAt) > othersFor {
-		r.log.Info("other process of the same name is gone", "boot", s.other)
+		r.log.Info("the other process with this proxy name has stopped reporting", "instanceID", s.other)
 		s.other, s.claimPause = "", 0
 		s.urgent = true
 	}
 }
 
-// seen takes in a newer form of the own object.
+// observeProxy handles a newer version of the Proxy.
 func (r *Reporter) seen(px *v1alpha1.Proxy, now time.Time) {
 	s := &r.status
 	before := s.object
@@ -173,17 +180,17 @@ func (r *Reporter) seen(px *v1alpha1.Proxy, now time.Time) {
 	r.inbox.RecordRead(r.era, px.UID, px.Status.Seq)
 	switch {
 	case px.UID != before.UID || px.Status.Boot == "" || !r.o.speaks(px):
-		// Made anew, emptied, or made another's by hand.
+		// The Proxy was recreated, its status cleared or its spec edited, so register again.
 		r.hubUID = ""
 		return
 	case px.Status.Boot == r.boot:
 		if !equality.Semantic.DeepEqual(px.Status, before.Status) {
-			s.lazy(now) // it says what this process did not
+			s.lazy(now) // Revert another client's edit.
 		}
 		return
 	}
 	if s.other == "" {
-		r.log.Error("another process reports under the same name; give each its own --name", "proxy", r.o.Name, "boot", px.Status.Boot)
+		r.log.Error("another process uses the same proxy name; give each a unique --name", "proxy", r.o.Name, "instanceID", px.Status.Boot)
 	}
 	s.other, s.otherAt = px.Status.Boot, now
 	s.claimPause = min(max(s.claimPause*2, claimFrom), claimUpTo)
@@ -192,10 +199,11 @@ func (r *Reporter) seen(px *v1alpha1.Proxy, now time.Time) {
 	r.reports.reread = true
 }
 
-// yields says that another process of the same name wrote lately, and that it is not yet time to contradict.
+// isBackingOff reports whether writes must wait because another process with the same name wrote
+// recently.
 func (s *status) yields(now time.Time) bool { return s.other != "" && now.Before(s.claimAt) }
 
-// writeStatus writes the Proxy's status if it is due, and returns when it will be.
+// writeStatus updates the Proxy status if that is due, and returns when to run next.
 func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.Time, err error) {
 	s := &r.status
 	if r.state == nil || !r.state.FromHub {
@@ -216,7 +224,7 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 	}
 	switch {
 	case !s.urgent && s.lazySince.IsZero():
-		// Nothing but versions moved: the Lease repeats them.
+		// Only resource versions changed. The next Lease renewal publishes them.
 		r.publish(next.AppliedResourceVersions)
 		return r.otherAgain(), nil
 	case due.After(now):
@@ -232,7 +240,7 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 		switch {
 		case err == nil:
 			if !r.inbox.RecordWrite(r.era, r.hubUID, px.UID, px.Status.Seq) {
-				return now, nil // The hub has become another since.
+				return now, nil // The hub changed during the write.
 			}
 			s.object, s.urgent, s.lazySince = px, false, time.Time{}
 			s.wrote(time.Now(), time.Duration(r.interval.Load()))
@@ -245,7 +253,7 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 			r.o.Metrics.write("written", "status")
 			r.o.Metrics.through(r.state.Versions)
 			if r.failures > 0 && r.fileFails == nil {
-				r.log.Info("hub is told again")
+				r.log.Info("resumed reporting to the hub")
 			}
 			return r.otherAgain(), nil
 		case !apierrors.IsConflict(err):
@@ -256,7 +264,7 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 			return again, r.statusFailed(err)
 		}
 		if px.UID != s.object.UID || px.Status.Seq < s.object.Status.Seq {
-			r.inbox.RequestVerification() // It was made anew, which the watch says, or this is another hub, or it has lost what was written.
+			r.inbox.RequestVerification() // The Proxy was recreated, or the hub was restored or replaced.
 			return again, nil
 		}
 		r.seen(px, now)
@@ -267,14 +275,14 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.T
 			return s.claimAt, nil
 		}
 	}
-	return again, errors.New("writing status: conflicts do not end")
+	return again, errors.New("updating Proxy status: too many conflicts")
 }
 
 func (r *Reporter) statusFailed(err error) error {
 	if apierrors.IsNotFound(err) {
-		r.inbox.RequestVerification() // It was deleted, which the watch says, or the hub has lost it.
+		r.inbox.RequestVerification() // The Proxy was deleted, or the hub was restored.
 	}
-	return fmt.Errorf("writing status: %w", err)
+	return fmt.Errorf("updating Proxy status: %w", err)
 }
 
 func (r *Reporter) otherAgain() time.Time {
@@ -291,7 +299,6 @@ func (r *Reporter) publish(t v1alpha1.ResourceVersions) {
 	r.published.Store(&published{t, r.status.object.Status.Seq})
 }
 
-// statusNow is what status is to say.
 func (r *Reporter) statusNow() v1alpha1.ProxyStatus {
 	st := v1alpha1.ProxyStatus{
 		Boot:                    r.boot,
@@ -308,27 +315,27 @@ func (r *Reporter) statusNow() v1alpha1.ProxyStatus {
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),
 	}
 	if r.state.Generation != r.era {
-		st.AppliedResourceVersions = nil // It is of another hub.
+		st.AppliedResourceVersions = nil // The versions predate the hub change.
 	}
 	if len(st.Held) > maxHeld {
-		// More than can be named: this proxy proves nothing at all.
+		// The status cannot list all unconfirmed namespaces, so acknowledge nothing.
 		st.Held, st.AppliedResourceVersions = st.Held[:maxHeld], nil
 	}
 	switch {
 	case r.state.Leaving:
-		// Nobody is to wait for it before he publishes, and nobody may take it for gone.
+		// In phase Starting, the proxy does not delay new LoadBalancers but still blocks releases.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
-		setReady(&st, metav1.ConditionFalse, ReasonLeaving, "it leaves: it serves nothing new, and what is open ends, or is cut")
+		setReady(&st, metav1.ConditionFalse, ReasonLeaving, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
 	case r.state.Fence != nil:
-		// What it is through says that it serves, which it does not.
+		// Applied versions would wrongly imply that the proxy serves those objects.
 		st.AppliedResourceVersions = nil
-		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("fenced by %s (%s): it serves nothing until spec.fenced is taken out", r.state.Fence.By, r.state.Fence.Reason))
+		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("fenced by %s (%s); the proxy serves no traffic until spec.fenced is removed", r.state.Fence.By, r.state.Fence.Reason))
 	case r.fileFails != nil:
 		r.setFileFailed(&st)
 	case r.status.other != "":
-		setReady(&st, metav1.ConditionFalse, ReasonDuplicateName, fmt.Sprintf("another process (boot %s) reports under this name: give each proxy its own --name", r.status.other))
+		setReady(&st, metav1.ConditionFalse, ReasonDuplicateName, fmt.Sprintf("another process (instance %s) uses this proxy name; give each proxy a unique --name", r.status.other))
 	case r.state.ApplyError != nil:
-		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the data plane takes no new configuration, and what it had runs on: %v", r.state.ApplyError))
+		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the data plane failed to apply the new configuration and keeps the previous one: %v", r.state.ApplyError))
 	default:
 		setReady(&st, metav1.ConditionTrue, ReasonServing, r.does())
 	}
@@ -336,30 +343,31 @@ func (r *Reporter) statusNow() v1alpha1.ProxyStatus {
 	return st
 }
 
-// does is what this process serves, in words.
+// servingMessage describes the configuration in use, for the Ready condition.
 func (r *Reporter) does() string {
 	switch {
 	case r.state == nil:
-		return "it has applied nothing yet"
+		return "the proxy has not applied a configuration yet"
 	case r.state.Fence != nil:
-		return "it is fenced, and serves nothing"
+		return "the proxy is fenced and serves no traffic"
 	case r.inbox.Frozen() != nil:
-		return "it serves what it had: condition HubChanged says why"
+		return "the proxy is serving its last known configuration (see the HubChanged condition)"
 	case !r.state.FromHub:
-		return "it serves what its file says"
+		return "the proxy is serving the configuration from its checkpoint"
 	}
-	return "it serves what the hub says"
+	return "the proxy is serving the hub's current configuration"
 }
 
-// epoch is the one to speak of.
+// epoch returns the value for status.epoch.
 func (r *Reporter) epoch() int64 {
 	if r.state != nil && r.state.Generation == r.era {
-		return r.state.Epoch // It belongs to what is said of a hub that changed: a manager takes both together.
+		return r.state.Epoch // The manager needs the epoch and HubChanged to come from the same State.
 	}
 	return r.inbox.Identity().Epoch
 }
 
-// frozen are the namespaces of which something else is served than the hub says.
+// frozenNamespaces returns the namespaces in which the proxy still serves its configuration from
+// before the hub change.
 func (r *Reporter) frozen() []string {
 	if r.state.Frozen == nil {
 		return nil
@@ -367,7 +375,8 @@ func (r *Reporter) frozen() []string {
 	return append(r.missing(r.state.Frozen), r.state.Frozen.Namespaces...)
 }
 
-// missing are the namespaces, sorted, in which something is served against the ledger and the hub takes no report: it has them no more.
+// missingNamespaces returns the sorted namespaces that have address claims but are missing or
+// terminating in the hub.
 func (r *Reporter) missing(f *recovery.Frozen) (out []string) {
 	for ns := range f.Claims {
 		if r.reports.absentIn(ns) {
@@ -378,9 +387,10 @@ func (r *Reporter) missing(f *recovery.Frozen) (out []string) {
 	return out
 }
 
-// setHubChanged says whether the hub is the one that is served. A proxy whose hub never changed says nothing of it.
+// setHubChanged updates the HubChanged condition. The condition is omitted if the hub has never
+// changed.
 func (r *Reporter) setHubChanged(st *v1alpha1.ProxyStatus) {
-	c := metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAsExpected, Message: "what is served is the hub's again"}
+	c := metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAsExpected, Message: "the proxy has resynchronized with the hub"}
 	switch now := r.inbox.Frozen(); {
 	case now != nil && (r.state == nil || r.state.Frozen == nil || r.state.Generation != r.era):
 		c.Status, c.Reason, c.Message = metav1.ConditionTrue, now.Reason, (&recovery.Frozen{HubChange: *now}).Describe(nil)
@@ -393,7 +403,7 @@ func (r *Reporter) setHubChanged(st *v1alpha1.ProxyStatus) {
 	meta.SetStatusCondition(&st.Conditions, c)
 }
 
-// maxHeld is what status.held can name.
+// maxUnconfirmed is the maximum length of status.unconfirmedNamespaces.
 const maxHeld = 1000
 
 func setReady(st *v1alpha1.ProxyStatus, value metav1.ConditionStatus, reason, message string) {
@@ -406,21 +416,22 @@ func sameConditions(a, b []metav1.Condition) bool {
 	})
 }
 
-// setFileFailed says why nothing new is in a status, or nothing but how the hub has changed.
+// setCheckpointFailed sets Ready to False with the checkpoint error.
 func (r *Reporter) setFileFailed(st *v1alpha1.ProxyStatus) {
-	does := "reports and gives up nothing new"
+	does := "acknowledge changes or address releases"
 	if r.inbox.Frozen() != nil {
-		does = "gives up nothing"
+		does = "acknowledge address releases"
 	}
 	setReady(st, metav1.ConditionFalse, ReasonFileFailed, fmt.Sprintf(
-		"%s; it %s, since a restart would bring back what its file has: %v; free space there, or mend what that names", r.does(), does, r.fileFails))
+		"%s, but cannot %s until it can write its checkpoint: %v; free disk space or fix this error", r.does(), does, r.fileFails))
 }
 
-// sayFileFailed has the status say so: all but that stays as it was said.
+// reportCheckpointFailure writes the checkpoint error to the Ready condition without acknowledging
+// anything new.
 func (r *Reporter) sayFileFailed(ctx context.Context, era int) error {
 	s := &r.status
 	if r.hubUID == "" || era != r.era || !r.inbox.Verified() {
-		return nil // Who isn't registered here has said nothing that could be taken for all.
+		return nil // This process has no status in this hub to correct.
 	}
 	r.lookForOthers(time.Now())
 	if r.hubUID == "" || r.gone() || s.yields(time.Now()) {
@@ -439,12 +450,12 @@ func (r *Reporter) sayFileFailed(ctx context.Context, era int) error {
 		return r.statusFailed(err)
 	}
 	if !r.inbox.RecordWrite(era, r.hubUID, px.UID, px.Status.Seq) {
-		return nil // The hub has become another since.
+		return nil // The hub changed during the write.
 	}
 	s.object = px
 	through := px.Status.AppliedResourceVersions
 	if p := r.published.Load(); p != nil {
-		through = p.through // The Lease repeats it still.
+		through = p.through // Keep the versions that the Lease already advertises.
 	}
 	r.publish(through)
 	r.own.Updated(era, px)
@@ -452,7 +463,7 @@ func (r *Reporter) sayFileFailed(ctx context.Context, era int) error {
 	return nil
 }
 
-// answerOf is what reads of a hub's UID and of the own Proxy say, the latter with its error: there is one, or there is none.
+// newHubState builds a HubState from the result of GetProxy. An error counts as a missing Proxy.
 func answerOf(uid string, px *v1alpha1.Proxy, err error) watch.HubState {
 	if err != nil {
 		px = nil

@@ -16,26 +16,28 @@ import (
 )
 
 const (
-	// answerWithin is how long everything else waits for a report's write; then its namespace is held until the answer is there.
+	// writeWaitTimeout is how long the status update waits for a ProxyReport write. After that, the
+	// namespace is listed as unconfirmed until the write completes.
 	answerWithin = 2 * time.Second
-	// missedUpTo is how many writes in a row may fail as if the hub were away, though it is not, before the namespace is held.
+	// maxMissedWrites is how many consecutive connectivity errors a namespace may have, while other
+	// requests succeed, before it is listed as unconfirmed.
 	missedUpTo = 2
 )
 
-// task is one report that is to be written.
+// task is the write of one ProxyReport.
 type task struct {
 	namespace string
 	want      *content
 	have      *report
 	news      difference
 	era       int
-	// Results.
+	// These fields hold the result of writeReport.
 	object *v1alpha1.ProxyReport
 	absent bool
 	err    error
 }
 
-// landing collects tasks whose results are there.
+// resultQueue collects completed tasks.
 type landing struct {
 	mu    sync.Mutex
 	tasks []*task
@@ -59,10 +61,9 @@ func (l *landing) take() []*task {
 	return tasks
 }
 
-// deliver writes reports and waits for the answers, but for those of held
-// namespaces and of those that take too long, which are held then: these come
-// in later rounds. reached: the hub answered in this round. An error means that
-// it can't be reached.
+// runWrites starts the writes and waits up to writeWaitTimeout, except for namespaces that are
+// already failing. reached is true if the hub has responded in this iteration. It fails if the hub
+// seems unreachable.
 func (r *Reporter) deliver(ctx context.Context, tasks []*task, reached bool) error {
 	s := &r.reports
 	waiting := map[*task]struct{}{}
@@ -100,7 +101,7 @@ func (r *Reporter) deliver(ctx context.Context, tasks []*task, reached bool) err
 			}
 		case <-late.C:
 			for t := range waiting {
-				r.hold(t.namespace, fmt.Errorf("no answer within %s", answerWithin))
+				r.hold(t.namespace, fmt.Errorf("no response within %s", answerWithin))
 			}
 			clear(waiting)
 		}
@@ -108,8 +109,8 @@ func (r *Reporter) deliver(ctx context.Context, tasks []*task, reached bool) err
 	return r.judge(failed, reached)
 }
 
-// judge settles writes that failed as if the hub were away. If it isn't, that
-// is the trouble of their namespaces. An error means that it can't be reached.
+// handleUnreachable processes writes that failed with connectivity errors. Repeated errors while
+// the hub is reachable are attributed to the namespace. Other errors are returned.
 func (r *Reporter) judge(failed []*task, reached bool) (err error) {
 	s := &r.reports
 	for _, t := range failed {
@@ -122,12 +123,13 @@ func (r *Reporter) judge(failed []*task, reached bool) (err error) {
 		}
 		delete(s.flying, t.namespace)
 		r.o.Metrics.write("failed", "report")
-		err = fmt.Errorf("writing report of %s: %w", t.namespace, t.err)
+		err = fmt.Errorf("writing ProxyReport in namespace %s: %w", t.namespace, t.err)
 	}
 	return err
 }
 
-// writeReport makes one report say what is wanted. absent: the namespace is terminating or gone.
+// writeReport creates, updates or deletes one ProxyReport. absent is true if the namespace is
+// missing or terminating.
 func (r *Reporter) writeReport(ctx context.Context, t *task) (out *v1alpha1.ProxyReport, absent bool, err error) {
 	old := t.have.object
 	for range 3 {
@@ -179,12 +181,12 @@ func (s *reports) make(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyReport
 	return out
 }
 
-// settle takes results in.
+// recordResults updates the cache and the backoff from completed writes.
 func (r *Reporter) settle(tasks []*task, now time.Time) {
 	s := &r.reports
 	for _, t := range tasks {
 		delete(s.flying, t.namespace)
-		if t.era != r.era { // Of another hub; what it made of this one is read again.
+		if t.era != r.era { // The write began before a hub change, so its effect is unknown.
 			s.reread = true
 			continue
 		}
@@ -217,13 +219,13 @@ func (r *Reporter) settle(tasks []*task, now time.Time) {
 	}
 }
 
-// hold makes a namespace prove nothing until its report is written.
+// markFailing lists a namespace as unconfirmed until its report is written.
 func (r *Reporter) hold(ns string, why error) *hold {
 	h := r.reports.held[ns]
 	if h == nil {
 		h = &hold{}
 		r.reports.held[ns] = h
-		r.log.Error("report can't be written; nothing is proven in that namespace", "namespace", ns, "err", why)
+		r.log.Error("failed to write ProxyReport; changes in this namespace are not acknowledged until a retry succeeds", "namespace", ns, "err", why)
 	}
 	return h
 }

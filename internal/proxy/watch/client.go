@@ -17,11 +17,11 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// RequestTimeout bounds one request that is no watch. No request is repeated by
-// the client library, which waits whole seconds: callers do that in their own time.
+// RequestTimeout limits every request except watches. Callers handle retries, because client-go
+// waits whole seconds between attempts.
 const RequestTimeout = 5 * time.Second
 
-// Client is the hub as an API server: a Hub and a Source.
+// Client implements Hub and Source for a Kubernetes API server.
 type Client struct {
 	name               string
 	parameters         runtime.ParameterCodec
@@ -31,13 +31,13 @@ type Client struct {
 	watchErrors        func(resource string, err error)
 }
 
-// NewClient returns a Client for the proxy of that name. scheme knows
-// Kubernetes' kinds and ours. watchErrors is told of each watch that broke.
+// NewClient returns a Client for the named proxy. scheme must include the Kubernetes and Fairlead
+// types. watchErrors is called whenever a watch fails.
 func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchErrors func(resource string, err error)) (*Client, error) {
 	c := &Client{name: name, parameters: runtime.NewParameterCodec(scheme), watchErrors: watchErrors}
 	http, err := rest.HTTPClientFor(apiretry.WithRetryAfter(cfg))
 	if err != nil {
-		return nil, fmt.Errorf("making a client of the hub: %w", err)
+		return nil, fmt.Errorf("creating hub client: %w", err)
 	}
 	codecs := serializer.NewCodecFactory(scheme).WithoutConversion()
 	c.groups = map[schema.GroupVersion]rest.Interface{corev1.SchemeGroupVersion: nil, coordinationv1.SchemeGroupVersion: nil, v1alpha1.GroupVersion: nil}
@@ -51,7 +51,7 @@ func NewClient(cfg *rest.Config, scheme *runtime.Scheme, name string, watchError
 			one.APIPath = "/api"
 		}
 		if c.groups[gv], err = rest.RESTClientForConfigAndClient(one, http); err != nil {
-			return nil, fmt.Errorf("making a client of the hub for %s: %w", gv, err)
+			return nil, fmt.Errorf("creating hub client for %s: %w", gv, err)
 		}
 	}
 	c.core, c.coordination, c.fairlead = c.groups[corev1.SchemeGroupVersion], c.groups[coordinationv1.SchemeGroupVersion], c.groups[v1alpha1.GroupVersion]

@@ -11,22 +11,21 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Hub is what a proxy writes in the hub, and reads of its own. Errors are the
-// API's (apierrors). Objects that it returns belong to the caller; those that
-// it takes are not changed. Updates carry the resource version and conflict.
-// All methods may be called from several goroutines.
+// Hub reads and writes a proxy's Proxy, ProxyReports and Lease. It returns Kubernetes API errors,
+// including conflicts for stale updates. It does not modify its arguments, and callers own the
+// results. It is safe for concurrent use.
 type Hub interface {
-	// UID is the hub's name for itself: the UID of its kube-system namespace.
+	// UID returns the UID of the kube-system namespace, which identifies the hub.
 	UID(context.Context) (string, error)
 
 	GetProxy(ctx context.Context, name string) (*v1alpha1.Proxy, error)
 	CreateProxy(context.Context, *v1alpha1.Proxy) (*v1alpha1.Proxy, error)
 	UpdateProxy(context.Context, *v1alpha1.Proxy) (*v1alpha1.Proxy, error)
 	UpdateProxyStatus(context.Context, *v1alpha1.Proxy) (*v1alpha1.Proxy, error)
-	// CountProxies is the number of all Proxies.
+	// CountProxies returns the number of Proxies in the hub.
 	CountProxies(context.Context) (int, error)
 
-	// ListReports are the ProxyReports of that name in all namespaces, read consistently.
+	// ListReports returns a consistent list of the ProxyReports with this name in all namespaces.
 	ListReports(ctx context.Context, name string) ([]v1alpha1.ProxyReport, error)
 	GetReport(ctx context.Context, namespace, name string) (*v1alpha1.ProxyReport, error)
 	CreateReport(context.Context, *v1alpha1.ProxyReport) (*v1alpha1.ProxyReport, error)
@@ -40,13 +39,14 @@ type Hub interface {
 
 // Source watches the hub.
 type Source interface {
-	// Watch delivers the five resources to in, and the own Proxy and ProxyReports to own, until ctx ends, reconnecting for ever.
-	// It delivers consistent lists only, and each resource's events in the order of their versions. It tells in of each watch
-	// that opens, before its events, and ends (Opened, Lost); when in's Era ends it lists everything anew, from scratch.
+	// Watch delivers the watched kinds to in, and this proxy's Proxy and ProxyReports to self, until
+	// ctx is done. Lists must be consistent, and each kind's events ordered. Watch calls in.Opened
+	// before a watch's first event and in.Lost when it ends, and then reconnects. It relists
+	// everything in each new watch generation.
 	Watch(ctx context.Context, in *Inbox, own *Self)
 }
 
-// ReadHub reads live who a hub is.
+// ReadHub reads the hub's UID and the named Proxy from the API server.
 func ReadHub(ctx context.Context, hub Hub, name string) (a HubState, err error) {
 	if a.HubUID, err = hub.UID(ctx); err != nil {
 		return a, fmt.Errorf("reading the hub's UID: %w", err)
@@ -61,8 +61,8 @@ func ReadHub(ctx context.Context, hub Hub, name string) (a HubState, err error) 
 	return a, nil
 }
 
-// IsProxyNotFound says that an error is a hub's word that it has no Proxy of that name. Where the resource is not served, or what stands before
-// the hub doesn't find it, that is not found either.
+// IsProxyNotFound reports whether the API server said that this specific Proxy does not exist. It
+// is false for other 404s, such as those from a missing CRD or a reverse proxy.
 func IsProxyNotFound(err error, name string) bool {
 	var s apierrors.APIStatus
 	if !apierrors.IsNotFound(err) || !errors.As(err, &s) {

@@ -7,52 +7,57 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// HubIdentity is by what a proxy knows its hub again. The zero Memory knows none: any hub will do.
+// HubIdentity holds the values with which a proxy detects that its hub was restored or replaced.
+// The zero value matches any hub.
 type HubIdentity struct {
-	// HubUID is that of its kube-system namespace, ProxyUID that of the own Proxy; empty: it has none, as far as is known.
+	// HubUID is the UID of the kube-system namespace. ProxyUID is the UID of this Proxy, or empty if
+	// none is known.
 	HubUID   string    `json:"hubUID,omitempty"`
 	ProxyUID types.UID `json:"proxyUID,omitempty"`
-	// Seq is the highest status.seq that was written there.
-	Seq int64 `json:"seq,omitempty"`
-	// Epoch is the last one that was adopted.
+	// Sequence is the highest status.sequence that the proxy has written.
+	Seq int64 `json:"sequence,omitempty"`
+	// Epoch is the last hub epoch that the proxy adopted.
 	Epoch int64 `json:"epoch,omitempty"`
-	// ResyncedEpoch is that in which it was followed again after it had changed; 0: that never happened.
-	ResyncedEpoch int64 `json:"thawed,omitempty"`
-	// ObservedEpoch is the highest epoch that was heard of while Frozen, and is not adopted yet.
-	ObservedEpoch int64 `json:"heard,omitempty"`
-	// Frozen is why what is served is not this hub's any more, as a reason of the condition HubChanged; empty: it is.
+	// ResyncedEpoch is the epoch of the last resync after a hub change, or 0 if there was none.
+	ResyncedEpoch int64 `json:"resyncedEpoch,omitempty"`
+	// ObservedEpoch is the highest epoch that was seen while frozen and is not yet adopted.
+	ObservedEpoch int64 `json:"observedEpoch,omitempty"`
+	// Frozen is the reason of the HubChanged condition during a resync, and empty otherwise.
 	Frozen string `json:"frozen,omitempty"`
-	// Stale is HubChange.Stale.
+	// Stale persists HubChange.Stale.
 	Stale bool `json:"stale,omitempty"`
-	// Restored: it answered once as a restored one, so that it is not what it was, whoever answered in between.
-	Restored bool `json:"lost,omitempty"`
-	// Versions is up to where the hub's resources were known; in a file it is the last batch's.
+	// Restored is set once a restore is detected, so that later writes cannot make the hub look
+	// intact.
+	Restored bool `json:"restored,omitempty"`
+	// Versions are the latest known resource versions. The checkpoint stores them separately.
 	Versions Versions `json:"-"`
 }
 
-// lose counts what was heard while frozen as adopted: what agents wrote in that epoch may be lost by now.
+// skipObservedEpoch makes the resync wait for an epoch after ObservedEpoch, because another restore
+// may have lost the agents' writes.
 func (m *HubIdentity) lose() { m.Epoch, m.ObservedEpoch = max(m.Epoch, m.ObservedEpoch), 0 }
 
-// HubState is what a hub says of itself, read live.
+// HubState is the result of reading the hub's identity from the API server.
 type HubState struct {
-	// HubUID is that of its kube-system namespace.
+	// HubUID is the UID of the kube-system namespace.
 	HubUID string
-	// Proxy is the own one; nil: there is none.
+	// Proxy is this proxy's object, or nil if it does not exist.
 	Proxy *v1alpha1.Proxy
 }
 
-// HubChange is how a hub is not the one that it was.
+// HubChange describes a restore or replacement of the hub.
 type HubChange struct {
 	// Reason is ReasonHubRestored or ReasonHubReplaced.
 	Reason string
-	// Message is it in words.
+	// Message describes the evidence for the change.
 	Message string
-	// Stale: a process that began with what a file holds found its own Proxy gone. It may as well be the one that is behind,
-	// and what the ledger grants to others is theirs.
+	// Stale is true if the checkpoint, rather than the hub, may be out of date: the process started
+	// from it and found its Proxy deleted. The proxy then drops addresses that the hub has
+	// reallocated.
 	Stale bool
 }
 
-// changed says how the hub that answers is another than that of the memory; nil: it is the same.
+// detectChange returns how a differs from the known hub, or nil if it matches.
 func (m HubIdentity) changed(a HubState) *HubChange {
 	restored := func(format string, args ...any) *HubChange {
 		return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf(format, args...)}
@@ -61,25 +66,25 @@ func (m HubIdentity) changed(a HubState) *HubChange {
 	case m.HubUID == "":
 		return nil
 	case a.HubUID != m.HubUID:
-		return &HubChange{Reason: v1alpha1.ReasonHubReplaced, Message: fmt.Sprintf("another hub answers: the UID of its namespace kube-system is %s, not %s", a.HubUID, m.HubUID)}
+		return &HubChange{Reason: v1alpha1.ReasonHubReplaced, Message: fmt.Sprintf("connected to a different hub: the UID of namespace kube-system is %s, expected %s", a.HubUID, m.HubUID)}
 	case m.Restored:
-		return restored("the hub has lost something before")
+		return restored("a restore of the hub was detected earlier")
 	case m.ProxyUID == "":
 		return nil
 	case a.Proxy == nil:
-		return restored("the hub has lost this Proxy")
+		return restored("this Proxy disappeared from the hub, which suggests a restore from backup")
 	case a.Proxy.UID != m.ProxyUID:
-		return restored("the hub has another Proxy of this name: its UID is %s, not %s", a.Proxy.UID, m.ProxyUID)
+		return restored("this Proxy has UID %s instead of %s, which suggests that the hub was restored", a.Proxy.UID, m.ProxyUID)
 	case a.Proxy.Status.Seq < m.Seq:
-		return restored("the hub has lost what this proxy wrote: status.seq is %d, after %d", a.Proxy.Status.Seq, m.Seq)
+		return restored("status.sequence went back to %d from %d, which suggests that the hub was restored", a.Proxy.Status.Seq, m.Seq)
 	}
 	return nil
 }
 
-// behind says that a consistent list of a resource is older than what was known before.
+// detectRollback returns a HubChange if a consistent list is older than the known resource version.
 func (m HubIdentity) behind(r Resource, version string) *HubChange {
 	if !Newer(m.Versions[r], version) {
 		return nil
 	}
-	return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf("the hub has lost the end of its %s: they stand at version %s, after %s", r, version, m.Versions[r])}
+	return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf("the resource version of %s went back to %s from %s, which suggests that the hub was restored", r, version, m.Versions[r])}
 }

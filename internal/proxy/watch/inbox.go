@@ -9,16 +9,15 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/wake"
 )
 
-// Inbox collects what the watches deliver until the loop takes it. A list, and
-// what comes after a watch was opened, waits until the hub is confirmed to be
-// the one that it was; verify.go has that part. All its methods may be called
-// from any goroutine.
+// Inbox buffers watch events until the loop takes them. Lists, and events from a newly opened
+// watch, are held back until the hub's identity is verified (see verify.go). It is safe for
+// concurrent use.
 type Inbox struct {
 	mu       sync.Mutex
 	known    [NumResources]map[Key]Object
 	versions Versions
 	pending  []Change
-	// earlier are changes of the era before this one, which nobody took yet.
+	// earlier holds changes from the previous watch generation that Take has not returned.
 	earlier []Change
 	since   time.Time
 	changed chan struct{}
@@ -26,6 +25,7 @@ type Inbox struct {
 	doubts
 }
 
+// NewInbox returns an empty Inbox. It calls events for each watch event, for metrics.
 func NewInbox(events func(Resource, string)) *Inbox {
 	in := &Inbox{changed: make(chan struct{}, 1), events: events, doubts: newDoubts()}
 	for r := range in.known {
@@ -34,31 +34,31 @@ func NewInbox(events func(Resource, string)) *Inbox {
 	return in
 }
 
-// Update is what the Inbox held at one moment: the changes since the last
-// one, and the versions up to which that is everything.
+// Update holds the changes since the previous Take, and the resource versions up to which they are
+// complete.
 type Update struct {
 	Changes  []Change
 	Versions Versions
-	// Since is when the first of Changes came.
+	// Since is when the first of Changes arrived.
 	Since time.Time
-	// Complete: each resource was listed at least once in this era.
+	// Complete is true once every kind has been listed in this watch generation.
 	Complete bool
-	// Generation is raised when the hub is not the one that it was: Changes are from its beginning on, and Earlier those of
-	// the era before that were not taken in it.
+	// Generation is incremented when the hub is restored or replaced. Changes belong to this
+	// generation, and Earlier holds those left over from the previous one.
 	Generation int
 	Earlier    []Change
-	// Frozen is how the hub has changed; nil: it is the one that was served.
+	// Frozen describes the hub restore or replacement, or is nil if there is none.
 	Frozen *HubChange
-	// Epoch was adopted last, Thawed is Memory.Thawed.
+	// Epoch and ResyncedEpoch are copied from the HubIdentity.
 	Epoch, ResyncedEpoch int64
-	// Verified is Inbox.Sure.
+	// Verified is the result of Inbox.Verified.
 	Verified bool
 }
 
 // Changed is signaled when Take has something new to return.
 func (in *Inbox) Changed() <-chan struct{} { return in.changed }
 
-// Take empties the Inbox.
+// Take returns and clears the pending changes.
 func (in *Inbox) Take() Update {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -88,8 +88,7 @@ func (in *Inbox) advance(r Resource, version string) {
 	}
 }
 
-// Set takes an event that says that an object is there, in this form. The
-// Inbox owns o from now on.
+// Set handles an add or update event. The Inbox takes ownership of o.
 func (in *Inbox) Set(r Resource, o Object) {
 	b := batchOf(r, o)
 	in.mu.Lock()
@@ -97,16 +96,15 @@ func (in *Inbox) Set(r Resource, o Object) {
 	in.deliver(r, b)
 }
 
-// Delete takes an event that says that an object is gone, with the version of
-// its deletion.
+// Delete handles a delete event with the given resource version.
 func (in *Inbox) Delete(r Resource, k Key, version string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.deliver(r, batch{objects: map[Key]Object{k: nil}, version: version})
 }
 
-// Replace takes a whole, consistent list: what is missing in it is gone. The
-// Inbox owns the objects from now on.
+// Replace handles a consistent list. Objects that it omits count as deleted. The Inbox takes
+// ownership of the objects.
 func (in *Inbox) Replace(r Resource, objects []Object, version string) {
 	b := wholeOf(r, objects, version)
 	in.mu.Lock()
@@ -122,7 +120,7 @@ func (in *Inbox) replace(r Resource, b batch) {
 	in.deliver(r, b)
 }
 
-// Bookmark takes word that everything up to version was delivered.
+// Bookmark records that all events up to version have been delivered.
 func (in *Inbox) Bookmark(r Resource, version string) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -150,7 +148,7 @@ func wholeOf(r Resource, objects []Object, version string) batch {
 	return b
 }
 
-// takeIn makes a batch known. It is called with the lock held.
+// applyBatch turns a batch into pending changes. The lock must be held.
 func (in *Inbox) takeIn(r Resource, b batch) {
 	for k, o := range b.objects {
 		old := in.known[r][k]
@@ -185,7 +183,7 @@ func (in *Inbox) forget(r Resource, k Key) {
 	in.add(Change{r, k, nil})
 }
 
-// store is the Inbox as one resource's reflector sees it, in one era: what it still says after that is of another hub.
+// store adapts the Inbox to one kind's reflector. It drops events after its watch generation ends.
 type store struct {
 	in       *Inbox
 	resource Resource
@@ -209,7 +207,7 @@ func (s store) deliver(b batch) { s.in.during(s.era, func() { s.in.deliver(s.res
 func (s store) with(o any, do func(Object)) error {
 	obj, ok := o.(Object)
 	if !ok {
-		return fmt.Errorf("watching %s: got a %T", s.resource, o)
+		return fmt.Errorf("watching %s: unexpected type %T", s.resource, o)
 	}
 	do(obj)
 	return nil

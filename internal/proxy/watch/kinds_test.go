@@ -48,8 +48,8 @@ func TestKindsAreConsistentAndPermitted(t *testing.T) {
 	}
 }
 
-// Of a TargetGroup's status nothing is kept but what the Tenant's quota leaves in, and whether somebody has judged that: how many
-// members are well, which changes all the time, is no news.
+// Only the quota fields of a TargetGroup's status are kept, so frequent health updates cause no
+// rebuild.
 func TestWhatTheQuotaLeavesInIsKept(t *testing.T) {
 	type status = v1alpha1.TargetGroupStatus
 	group := func(s status) *v1alpha1.TargetGroup {
@@ -59,24 +59,24 @@ func TestWhatTheQuotaLeavesInIsKept(t *testing.T) {
 	}
 	well := []metav1.Condition{{Type: v1alpha1.ConditionHealthy}}
 	for name, c := range map[string]struct{ is, kept, later status }{
-		"nobody looked":          {status{}, status{}, status{TargetCount: 2, WithinQuota: []string{"a"}}},
-		"judged":                 {status{TargetCount: 2, WithinQuota: []string{"a"}, Conditions: well}, status{WithinQuota: []string{"a"}}, status{TargetCount: 2, WithinQuota: []string{"a", "b"}}},
-		"none is left in":        {status{TargetCount: 2, BeyondQuota: 2}, status{BeyondQuota: 2}, status{TargetCount: 2, BeyondQuota: 1}},
-		"seen by who lists none": {status{TargetCount: 2, Conditions: well}, status{TargetCount: 1}, status{TargetCount: 0}},
-		"seen empty":             {status{}, status{}, status{TargetCount: 2}},
+		"not evaluated":           {status{}, status{}, status{TargetCount: 2, WithinQuota: []string{"a"}}},
+		"evaluated":               {status{TargetCount: 2, WithinQuota: []string{"a"}, Conditions: well}, status{WithinQuota: []string{"a"}}, status{TargetCount: 2, WithinQuota: []string{"a", "b"}}},
+		"all over quota":          {status{TargetCount: 2, BeyondQuota: 2}, status{BeyondQuota: 2}, status{TargetCount: 2, BeyondQuota: 1}},
+		"evaluated without quota": {status{TargetCount: 2, Conditions: well}, status{TargetCount: 1}, status{TargetCount: 0}},
+		"empty group":             {status{}, status{}, status{TargetCount: 2}},
 	} {
 		g := group(c.is)
 		well := group(*c.is.DeepCopy())
 		well.Status.Members = "2/2"
 		strip(TargetGroups, well)
 		if !servedAlike(g, well) || servedAlike(g, group(c.later)) {
-			t.Errorf("%s: how many are well is news, or who is left in is none", name)
+			t.Errorf("%s: want quota changes detected and health changes ignored", name)
 		}
 		if !equality.Semantic.DeepEqual(g.Status, c.kept) {
-			t.Errorf("%s: %+v is kept, want %+v", name, g.Status, c.kept)
+			t.Errorf("%s: trimmed status = %+v, want %+v", name, g.Status, c.kept)
 		}
 		if !servedAlike(g, group(c.is)) {
-			t.Errorf("%s: what was kept isn't taken for the same", name)
+			t.Errorf("%s: identical objects are not equivalent", name)
 		}
 	}
 }

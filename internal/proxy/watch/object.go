@@ -11,25 +11,28 @@ import (
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 )
 
-// Object is an object of the hub.
+// Object is a Kubernetes API object.
 type Object interface {
 	metav1.Object
 	runtime.Object
 }
 
 // Key names an object within its resource.
-type Key struct{ Namespace, Name string }
+type Key struct {
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+}
 
 func KeyOf(o metav1.Object) Key { return Key{o.GetNamespace(), o.GetName()} }
 
-// Change is an object that is new or different, or gone (Object nil).
+// Change is an added, updated or deleted object. Object is nil for a deletion.
 type Change struct {
 	Resource Resource
 	Key      Key
 	Object   Object
 }
 
-// Versions is a resource version for each resource; "" where nothing was listed yet.
+// Versions holds a resource version for each kind, or "" if the kind has not been listed.
 type Versions [NumResources]string
 
 // ByName returns the versions that are set, keyed by resource name.
@@ -55,16 +58,14 @@ func Newer(a, b string) bool {
 
 const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 
-// strip takes away what nothing is built from, so that it is neither kept nor
-// compared. o is not shared with anybody yet.
+// strip clears the fields that do not affect the configuration. It modifies o in place.
 func strip(r Resource, o Object) {
 	o.SetManagedFields(nil)
 	delete(o.GetAnnotations(), lastApplied)
 	kinds[r].trim(o)
 }
 
-// servedAlike says that nothing that is built from differs: a write to
-// somebody's status, or to the managed fields, changes no traffic.
+// isEquivalent reports whether two stripped objects produce the same configuration.
 func servedAlike(a, b Object) bool {
 	return a.GetUID() == b.GetUID() &&
 		a.GetGeneration() == b.GetGeneration() &&
@@ -74,7 +75,8 @@ func servedAlike(a, b Object) bool {
 		reflect.DeepEqual(statusOf(a), statusOf(b))
 }
 
-// quotaOf is what a TargetGroup's status says that matters here: who is within the Tenant's quota, and whether that was judged.
+// quotaStatus keeps only the status fields that show whether the Tenant's quota was evaluated and
+// which targets it admits.
 func quotaOf(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
 	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, BeyondQuota: g.Status.BeyondQuota}
 	if len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
@@ -91,7 +93,7 @@ func statusOf(o Object) any {
 	return nil
 }
 
-// Objects are those of each resource.
+// Objects holds objects by kind and key.
 type Objects [NumResources]map[Key]Object
 
 func NewObjects() (o Objects) {
@@ -112,7 +114,7 @@ func (o *Objects) All(yield func(Change) bool) {
 	}
 }
 
-// Apply takes a change in.
+// Apply stores or deletes the changed object.
 func (o *Objects) Apply(c Change) {
 	if c.Object == nil {
 		delete(o[c.Resource], c.Key)
@@ -121,7 +123,7 @@ func (o *Objects) Apply(c Change) {
 	}
 }
 
-// IsMoving says that an object is deleted because it moves to another hub.
+// IsMoving reports whether the object is annotated as moving to another hub.
 func IsMoving(o Object) bool {
 	_, ok := o.GetAnnotations()[clusterv1.MoveAnnotation]
 	return ok

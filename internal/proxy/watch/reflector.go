@@ -16,16 +16,14 @@ import (
 	"k8s.io/utils/clock"
 )
 
-// reconnect is the pause between attempts to reach the hub: doubled up to one
-// second, then up to twice that by chance, so that proxies don't come back in step.
+// reconnectBackoff doubles up to one second, with jitter so that proxies do not all reconnect
+// together.
 func reconnect() *wait.Backoff {
 	return &wait.Backoff{Duration: 50 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 6, Cap: time.Second}
 }
 
-// Watch delivers the five resources to in, and the own Proxy and ProxyReports
-// to own, until ctx ends. An API server finds the watchers of one name by that
-// name: the reports of others cost neither side anything. When the hub is
-// another one, everything is listed anew.
+// Watch implements Source. It selects the Proxy and ProxyReports by name, which the API server
+// indexes, so other proxies' reports add no cost.
 func (c *Client) Watch(ctx context.Context, in *Inbox, own *Self) {
 	var all sync.WaitGroup
 	each := func(gv schema.GroupVersion, resource, fields string, of, list runtime.Object, into func(era int) cache.ReflectorStore, opened, lost func()) {
@@ -71,9 +69,8 @@ func (c *Client) reflect(ctx context.Context, lw *listWatch, of runtime.Object, 
 	}
 }
 
-// listWatch is a cache.ListerWatcherWithContext whose lists are consistent:
-// where the reflector falls back from streaming to a list of version "0",
-// which may be any old state, the newest is asked for instead.
+// listWatch is a cache.ListerWatcherWithContext with consistent lists. It replaces resource version
+// "0", which allows stale data, with a request for the latest state.
 type listWatch struct {
 	client     rest.Interface
 	parameters runtime.ParameterCodec
@@ -107,7 +104,7 @@ func (l *listWatch) WatchWithContext(ctx context.Context, o metav1.ListOptions) 
 	return &opened{w, l.lost, sync.Once{}}, nil
 }
 
-// opened is a watch that says when it ends: who reads it stops it then.
+// notifyingWatch calls lost on Stop, which the reflector calls whenever a watch ends.
 type opened struct {
 	watch.Interface
 	lost func()

@@ -9,9 +9,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// Self holds what the hub says of this proxy's own objects: its Proxy, and its
-// ProxyReports until the reporter takes that. Its methods may be called from
-// any goroutine.
+// Self caches this proxy's Proxy object and buffers the events for its ProxyReports. It is safe for
+// concurrent use.
 type Self struct {
 	inbox      *Inbox
 	mu         sync.Mutex
@@ -28,7 +27,7 @@ type Self struct {
 	WakeLease    chan struct{}
 }
 
-// NewSelf returns an Own that is reset whenever in detects that the hub has changed.
+// NewSelf returns a Self that is reset whenever in detects that the hub has changed.
 func NewSelf(in *Inbox) *Self {
 	o := &Self{inbox: in, WakeLoop: make(chan struct{}, 1), WakeReporter: make(chan struct{}, 1), WakeLease: make(chan struct{}, 1)}
 	in.settled, in.eraBegins = o.wake, o.reset
@@ -41,7 +40,7 @@ func (o *Self) wake() {
 	wake.Signal(o.WakeLease)
 }
 
-// reset forgets all: it was of another hub.
+// reset clears the cache at the start of a new watch generation.
 func (o *Self) reset() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -50,7 +49,8 @@ func (o *Self) reset() {
 	o.wake()
 }
 
-// during runs f, with the lock held, unless the hub has become another since that era: versions of two hubs can't be compared.
+// ifGeneration runs f under the lock if the watch generation is still current. Resource versions
+// from different generations are not comparable.
 func (o *Self) during(era int, f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -59,7 +59,8 @@ func (o *Self) during(era int, f func()) {
 	}
 }
 
-// ObserveFence takes a fence that a live read found, in that era; nil: there is no Proxy. False: the hub has become another since.
+// ObserveFence records px, which may be nil, if it is fenced. It returns false if the watch
+// generation has ended.
 func (o *Self) ObserveFence(era int, px *v1alpha1.Proxy) (same bool) {
 	o.during(era, func() {
 		same = true
@@ -70,13 +71,13 @@ func (o *Self) ObserveFence(era int, px *v1alpha1.Proxy) (same bool) {
 	return same
 }
 
-// Deleted takes the watch's word that the object was deleted.
+// Deleted handles a delete event for the Proxy.
 func (o *Self) Deleted(version string) {
 	o.inbox.SelfDeleted()
 	o.Set(nil, version)
 }
 
-// Set takes the object in its newest form; nil: it is gone. It must not be changed afterwards.
+// Set records the latest Proxy, or its absence if px is nil. px must not be modified afterwards.
 func (o *Self) Set(px *v1alpha1.Proxy, version string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -101,7 +102,7 @@ func (o *Self) Updated(generation int, px *v1alpha1.Proxy) {
 // ProxyStore returns the store for a reflector of this Proxy in the given watch generation.
 func (o *Self) ProxyStore(generation int) cache.ReflectorStore { return ownStore{o, generation} }
 
-// SetRegistered takes the object in which this boot stands.
+// SetRegistered records the Proxy after this process has written its instance ID to it.
 func (o *Self) SetRegistered(era int, px *v1alpha1.Proxy) {
 	o.during(era, func() {
 		o.registered = true
@@ -110,15 +111,16 @@ func (o *Self) SetRegistered(era int, px *v1alpha1.Proxy) {
 	})
 }
 
-// SelfState is Own at one moment.
+// SelfState is a snapshot of Self.
 type SelfState struct {
-	// Known: the object was read, and this boot stands in it.
+	// Known is true once the Proxy has been read and this process has registered.
 	Known bool
 	Fence *v1alpha1.Fence
-	// Leaving: this process serves nothing any more, whatever the hub says.
+	// Decommissioning is true after Decommission. Fence is then always set.
 	Leaving bool
 }
 
+// State returns the current registration and fence state.
 func (o *Self) State() SelfState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -127,12 +129,12 @@ func (o *Self) State() SelfState {
 		s.Fence = o.object.Spec.Fenced
 	}
 	if s.Leaving && s.Fence == nil {
-		s.Fence = &v1alpha1.Fence{By: "fairlead proxy leave", Reason: "it leaves"}
+		s.Fence = &v1alpha1.Fence{By: "fairlead proxy decommission", Reason: "the proxy is being decommissioned"}
 	}
 	return s
 }
 
-// Decommission has this process serve nothing any more.
+// Decommission makes this process stop serving, as if it were fenced.
 func (o *Self) Decommission() {
 	o.mu.Lock()
 	o.leaving = true
@@ -140,13 +142,14 @@ func (o *Self) Decommission() {
 	o.wake()
 }
 
+// Latest returns the cached Proxy, if any, and whether it has been listed yet.
 func (o *Self) Latest() (px *v1alpha1.Proxy, listed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.object, o.listed
 }
 
-// RenewRequest is what a manager asks that has not heard of this proxy; empty: nothing.
+// RenewRequest returns the annotation value with which a manager requests a Lease renewal, if any.
 func (o *Self) RenewRequest() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -156,7 +159,7 @@ func (o *Self) RenewRequest() string {
 	return o.object.Annotations[v1alpha1.AnnotationAsked]
 }
 
-// ownStore is Own as its reflector sees it; the watch holds one name only.
+// proxyStore adapts Self to the reflector that watches this Proxy.
 type ownStore struct {
 	own *Self
 	era int
@@ -168,7 +171,7 @@ func (s ownStore) Resync() error   { return nil }
 func (s ownStore) Update(o any) error {
 	px, ok := o.(*v1alpha1.Proxy)
 	if !ok {
-		return fmt.Errorf("watching the own Proxy: got a %T", o)
+		return fmt.Errorf("watching Proxy: unexpected type %T", o)
 	}
 	s.own.during(s.era, func() { s.own.set(px, px.ResourceVersion) })
 	return nil
@@ -177,7 +180,7 @@ func (s ownStore) Update(o any) error {
 func (s ownStore) Delete(o any) error {
 	px, ok := o.(*v1alpha1.Proxy)
 	if !ok {
-		return fmt.Errorf("watching the own Proxy: got a %T", o)
+		return fmt.Errorf("watching Proxy: unexpected type %T", o)
 	}
 	s.own.inbox.during(s.era, s.own.inbox.ownDeleted)
 	s.own.during(s.era, func() { s.own.set(nil, px.ResourceVersion) })
@@ -185,7 +188,7 @@ func (s ownStore) Delete(o any) error {
 }
 
 func (s ownStore) Replace(list []any, version string) error {
-	s.own.inbox.during(s.era, s.own.inbox.doubt) // Nothing that this list lacks counts before the hub is known to be the same.
+	s.own.inbox.during(s.era, s.own.inbox.doubt) // Verify the hub before acting on a missing Proxy.
 	if len(list) == 0 {
 		s.own.during(s.era, func() { s.own.set(nil, version) })
 		return nil

@@ -7,16 +7,16 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/wake"
 )
 
-// ReportEvents is what the watch said of the own ProxyReports since it was taken last.
+// ReportEvents holds the watch events for this proxy's ProxyReports since the last TakeReports.
 type ReportEvents struct {
-	// Listed: these were all that there were at version, before what is in news.
+	// Listed, if not nil, is a full list at Version. It precedes the events in Changed.
 	Listed  map[string]ReportEvent
 	Version string
-	// Changed by namespace, the latest.
+	// Changed holds the latest event for each namespace.
 	Changed map[string]ReportEvent
 }
 
-// ReportEvent is a report in its newest form, or that it was deleted (nil), at a version.
+// ReportEvent is a change to a ProxyReport. Report is nil for a deletion.
 type ReportEvent struct {
 	Report  *v1alpha1.ProxyReport
 	Version string
@@ -24,21 +24,21 @@ type ReportEvent struct {
 
 func NewReportEvent(r *v1alpha1.ProxyReport) ReportEvent { return ReportEvent{r, r.ResourceVersion} }
 
-// SetReport takes a report in its newest form. It must not be changed afterwards.
+// SetReport handles an add or update event. r must not be modified afterwards.
 func (o *Self) SetReport(r *v1alpha1.ProxyReport) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.hear(r.Namespace, NewReportEvent(r))
 }
 
-// DeleteReport takes the deletion of a namespace's report, with its version.
+// DeleteReport handles a delete event with the given resource version.
 func (o *Self) DeleteReport(namespace, version string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.hear(namespace, ReportEvent{nil, version})
 }
 
-// hear is called with the lock held.
+// recordEvent is called with the lock held.
 func (o *Self) hear(namespace string, h ReportEvent) {
 	if o.heard.Changed == nil {
 		o.heard.Changed = map[string]ReportEvent{}
@@ -47,7 +47,7 @@ func (o *Self) hear(namespace string, h ReportEvent) {
 	wake.Signal(o.WakeReporter)
 }
 
-// ReplaceReports takes a whole, consistent list: what is missing in it is gone.
+// ReplaceReports handles a consistent list. Reports that it omits count as deleted.
 func (o *Self) ReplaceReports(all []*v1alpha1.ProxyReport, version string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -64,6 +64,7 @@ func (o *Self) replaceReports(all []*v1alpha1.ProxyReport, version string) {
 	wake.Signal(o.WakeReporter)
 }
 
+// TakeReports returns and clears the buffered ProxyReport events.
 func (o *Self) TakeReports() ReportEvents {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,7 +73,7 @@ func (o *Self) TakeReports() ReportEvents {
 	return h
 }
 
-// reportStore is Own as its reflector of ProxyReports sees it; the watch holds one name only.
+// reportStore adapts Self to the reflector that watches this proxy's ProxyReports.
 type reportStore struct {
 	own *Self
 	era int
@@ -96,7 +97,7 @@ func (s reportStore) Delete(o any) error {
 func (s reportStore) with(o any, do func(*v1alpha1.ProxyReport)) error {
 	r, ok := o.(*v1alpha1.ProxyReport)
 	if !ok {
-		return fmt.Errorf("watching own reports: got a %T", o)
+		return fmt.Errorf("watching ProxyReports: unexpected type %T", o)
 	}
 	do(r)
 	return nil

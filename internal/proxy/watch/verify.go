@@ -7,39 +7,40 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// A gap in a list is a deletion only if the hub is the one that it was: it may
-// have been restored from an older copy, or another may answer in its place.
+// An object that is missing from a list counts as deleted only if the hub was not restored or
+// replaced. Every list, and every watch that opens or ends, therefore requests a verification,
+// which reads the hub's UID and this Proxy.
 //
-//	connection breaks, watch opens, list ─▶ doubt ─▶ Question ─▶ two live reads ─▶ Answer
-//	                                                                                │
-//	            taken: what waited, and what the watches say from now on ◀─ the same ┤
-//	            a new era: all is listed anew, beside what is served     ◀─ changed ─┘
-//
-// Reads that fail answer nothing: then what came waits, and nothing is written.
+// If they match the known identity, the buffered events are released. Otherwise, a new watch
+// generation starts and every kind is listed again while the proxy keeps serving. Until the reads
+// succeed, events stay buffered and the proxy does not write to the hub.
 
-// SelfProxy stands for the watch of the own Proxy, beside those of the Resources, in Opened and Lost.
+// SelfProxy identifies the watch of this Proxy in calls to Opened and Lost.
 const SelfProxy = NumResources
 
-// doubts is what an Inbox knows of its hub.
+// verifyState is the part of an Inbox that tracks the hub's identity.
 type doubts struct {
-	// memory is of the hub that is served, fresh of the one that answers since it changed. frozen is how that is another.
+	// identity describes the hub that the served configuration came from. While frozen is set,
+	// newIdentity describes the restored or replacement hub.
 	memory, fresh HubIdentity
 	frozen        *HubChange
 	era           int
 	eraEnds       chan struct{}
-	// asked counts reasons to doubt; answered is the last one that is settled.
+	// requested numbers the verification requests. verified is the number of the last completed one.
 	asked, answered int
 	doubted         chan struct{}
-	// fromFile: what is known is a file's, no process before this one served it until now, and no answer came yet.
+	// fromCheckpoint is true from a cold start with a checkpoint until the first verification.
 	fromFile bool
-	// opened is the doubt that a watch's opening raised, standing that it was not lost since.
+	// opened is the number of the request that each watch made when it opened. connected is true
+	// until the watch ends.
 	opened   [NumResources + 1]int
 	standing [NumResources + 1]bool
-	// unlisted says that a resource's events mean nothing before its next list.
+	// unlisted marks the kinds whose events are dropped until their next list.
 	unlisted [NumResources]bool
-	// waiting is what came since then.
+	// waiting buffers each kind's events until the hub is verified.
 	waiting [NumResources]batch
-	// settled is called, with the lock held, after each answer; eraBegins before, with a new era.
+	// onVerified is called after each verification, preceded by onNewGeneration if the hub changed.
+	// Both run with the lock held.
 	settled, eraBegins func()
 }
 
@@ -47,18 +48,17 @@ func newDoubts() doubts {
 	return doubts{eraEnds: make(chan struct{}), doubted: make(chan struct{}, 1), settled: func() {}, eraBegins: func() {}}
 }
 
-// batch is what was delivered of one resource: the objects in their newest form, nil where one is gone.
+// batch holds the latest versions of one kind's changed objects. A nil object is a deletion.
 type batch struct {
-	// whole: what is not in objects is gone.
+	// isList is true if objects is a full list, so that omitted objects are deleted.
 	whole   bool
 	objects map[Key]Object
 	version string
 }
 
-// empty says that nothing was delivered.
 func (b *batch) empty() bool { return b.version == "" && b.objects == nil }
 
-// merge adds what came after b.
+// merge adds a later batch to b.
 func (b *batch) merge(next batch) {
 	if next.whole || b.empty() {
 		*b = next
@@ -79,8 +79,8 @@ func (b *batch) merge(next batch) {
 	}
 }
 
-// Opened takes word that the watch of a resource, or of OwnProxy, was opened, or opened again: before any of its events.
-// A list opens by itself.
+// Opened must be called when a watch opens, before its first event. r may be SelfProxy. Replace
+// implies Opened.
 func (in *Inbox) Opened(r Resource) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -92,7 +92,7 @@ func (in *Inbox) open(r Resource) {
 	in.opened[r], in.standing[r] = in.asked, true
 }
 
-// Lost takes word that a watch ended, for whatever reason.
+// Lost must be called when a watch ends for any reason.
 func (in *Inbox) Lost(r Resource) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -100,14 +100,14 @@ func (in *Inbox) Lost(r Resource) {
 	in.doubt()
 }
 
-// RequestVerification says that something was seen of the hub that it should not say.
+// RequestVerification marks the hub as unverified after an unexpected response.
 func (in *Inbox) RequestVerification() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.doubt()
 }
 
-// doubt is called with the lock held. Who remembers no hub has nothing to doubt.
+// requestVerificationLocked succeeds immediately if there is no known hub to compare with.
 func (in *Inbox) doubt() {
 	in.asked++
 	if in.present().HubUID == "" {
@@ -117,7 +117,7 @@ func (in *Inbox) doubt() {
 	wake.Signal(in.doubted)
 }
 
-// present is the memory of the hub that answers.
+// currentIdentity returns the identity of the hub that the proxy is connected to.
 func (in *Inbox) present() *HubIdentity {
 	if in.frozen != nil {
 		return &in.fresh
@@ -125,14 +125,14 @@ func (in *Inbox) present() *HubIdentity {
 	return &in.memory
 }
 
-// HubUID is that of the hub that this proxy speaks to.
+// HubUID returns the UID of the hub that the proxy is connected to.
 func (in *Inbox) HubUID() string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.present().HubUID
 }
 
-// Verified says that the hub is the one that present remembers: it may be told something.
+// Verified reports whether no verification is pending, so that the proxy may write to the hub.
 func (in *Inbox) Verified() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -140,8 +140,8 @@ func (in *Inbox) Verified() bool {
 }
 
 // Matches reports whether a live read matches the known hub in the given watch generation. A
-// mismatch requests verification. If watched is true, a lower status.seq is accepted, because the
-// Proxy was read before and a user may have cleared its status.
+// mismatch requests verification. If watched is true, a lower status.sequence is accepted, because
+// the Proxy was read before and a user may have cleared its status.
 func (in *Inbox) Matches(era int, a HubState, watched bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -162,14 +162,15 @@ func (in *Inbox) Matches(era int, a HubState, watched bool) bool {
 // Unverified is signaled when the hub needs to be verified.
 func (in *Inbox) Unverified() <-chan struct{} { return in.doubted }
 
-// Verification is a doubt.
+// Verification captures the expected hub identity at the start of a verification.
 type Verification struct {
 	asked, era int
 	memory     HubIdentity
 	watched    bool
 }
 
-// BeginVerification is to be answered by reads that begin now; false: nothing is in doubt.
+// BeginVerification must be called before reading the hub's state. It returns false if no
+// verification is pending.
 func (in *Inbox) BeginVerification() (Verification, bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -177,7 +178,8 @@ func (in *Inbox) BeginVerification() (Verification, bool) {
 	return Verification{in.asked, in.era, *in.present(), watched}, in.answered < in.asked
 }
 
-// FinishVerification takes what the hub says of itself. It returns whether that has settled the Question.
+// FinishVerification compares the hub's state with q. It returns false if the result is
+// inconclusive.
 func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -186,7 +188,7 @@ func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	}
 	change := q.memory.changed(a)
 	if change != nil && q.watched && a.HubUID == q.memory.HubUID && (a.Proxy == nil || a.Proxy.UID != q.memory.ProxyUID) {
-		return false // It was deleted just now, and its watch will say so, or break.
+		return false // The Proxy was just deleted. Wait for its watch to confirm that or to fail.
 	}
 	for r := Resource(0); r < NumResources && change == nil; r++ {
 		if b := in.waiting[r]; b.whole && in.opened[r] <= q.asked {
@@ -210,7 +212,8 @@ func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	return true
 }
 
-// through is up to where the present hub's resources are known. It is called with the lock held.
+// knownVersions returns the latest resource versions seen from the current hub. The lock must be
+// held.
 func (in *Inbox) through() Versions {
 	out := in.present().Versions
 	for r, v := range in.versions {
@@ -221,7 +224,8 @@ func (in *Inbox) through() Versions {
 	return out
 }
 
-// begin begins a new era: the hub that answers is another one. All is listed anew. It is called with the lock held.
+// startGeneration starts a watch generation after a hub change, which relists every kind. The lock
+// must be held.
 func (in *Inbox) begin(change *HubChange, a HubState) {
 	was := in.frozen
 	if was == nil {
@@ -234,7 +238,7 @@ func (in *Inbox) begin(change *HubChange, a HubState) {
 	sinceServed := in.memory.changed(a)
 	switch {
 	case was != nil && in.fresh.HubUID != in.memory.HubUID && sinceServed == nil:
-		in.frozen = nil // This proxy was pointed elsewhere for a while.
+		in.frozen = nil // The proxy is connected to its original hub again.
 	case was != nil && sinceServed != nil:
 		in.frozen = sinceServed
 	default:
@@ -259,22 +263,23 @@ func (in *Inbox) begin(change *HubChange, a HubState) {
 	wake.Signal(in.changed)
 }
 
-// RestoreIdentity has the Inbox know the hub again that a file speaks of, before anything is delivered. heir: the process before this
-// one serves it still.
+// RestoreIdentity loads the hub identity from a checkpoint. It must be called before any event.
+// hotRestart is true if the previous process is still serving that checkpoint.
 func (in *Inbox) RestoreIdentity(m HubIdentity, heir bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.memory, in.fromFile = m, !heir
-	in.memory.Frozen, in.memory.Stale = "", false // That is in frozen.
+	in.memory.Frozen, in.memory.Stale = "", false // in.frozen holds these values instead.
 	if m.Frozen != "" {
-		in.frozen = &HubChange{m.Frozen, "it was so when this process started", m.Stale}
-		in.memory.lose() // It may have changed again while nobody watched it.
+		in.frozen = &HubChange{m.Frozen, "the hub was restored or replaced before this process started", m.Stale}
+		in.memory.lose() // The hub may have changed again while the proxy was stopped.
 		return
 	}
-	in.doubt() // The hub may have changed while nobody watched it.
+	in.doubt() // The hub may have changed while the proxy was stopped.
 }
 
-// Identity is what a file is to hold: of the hub that is served.
+// Identity returns the identity to save in the checkpoint: that of the hub whose configuration is
+// served.
 func (in *Inbox) Identity() HubIdentity {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -286,21 +291,22 @@ func (in *Inbox) Identity() HubIdentity {
 	return m
 }
 
-// Frozen is how the hub that answers is not the one that is served; nil: it is.
+// Frozen returns the hub change that the proxy is recovering from, or nil.
 func (in *Inbox) Frozen() *HubChange {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.frozen
 }
 
-// Generation is how often the hub has changed, and when it does so next: then each resource is to be listed anew, from scratch.
+// Generation returns the watch generation, which counts hub changes, and a channel that is closed
+// when it ends. Watchers must then relist.
 func (in *Inbox) Generation() (n int, ends <-chan struct{}) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.era, in.eraEnds
 }
 
-// during runs f, with the lock held, unless the hub has become another since that era.
+// ifGeneration runs f under the lock if the watch generation is still current.
 func (in *Inbox) during(era int, f func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -309,8 +315,8 @@ func (in *Inbox) during(era int, f func()) {
 	}
 }
 
-// RecordWrite notes that a write of the own Proxy's status, begun in that era, was answered. False: it doesn't count, for the hub
-// has become another since, or is in doubt now.
+// RecordWrite records a successful Proxy status update. It returns false if the watch generation
+// has ended or hubUID is unexpected.
 func (in *Inbox) RecordWrite(era int, hubUID string, proxyUID types.UID, seq int64) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -329,7 +335,8 @@ func (in *Inbox) RecordWrite(era int, hubUID string, proxyUID types.UID, seq int
 	return true
 }
 
-// RecordRead notes with what seq the own Proxy was read, in that era: so a write comes back whose answer was lost.
+// RecordRead records the status.sequence from a read of the Proxy. This covers writes whose
+// response was lost.
 func (in *Inbox) RecordRead(era int, proxyUID types.UID, seq int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -338,14 +345,14 @@ func (in *Inbox) RecordRead(era int, proxyUID types.UID, seq int64) {
 	}
 }
 
-// SelfDeleted takes the watch's word that the own Proxy was deleted. A hub that says so itself has not lost it.
+// SelfDeleted records a delete event for this Proxy, so that its absence is not mistaken for a hub
+// restore.
 func (in *Inbox) SelfDeleted() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.ownDeleted()
 }
 
-// ownDeleted is called with the lock held.
 func (in *Inbox) ownDeleted() {
 	if in.standing[SelfProxy] && in.opened[SelfProxy] <= in.answered {
 		m := in.present()
@@ -353,7 +360,8 @@ func (in *Inbox) ownDeleted() {
 	}
 }
 
-// Adopt says that, in that era, what is served is the hub's again, whatever it was before. thawed is Memory.Thawed.
+// Adopt records that the proxy is in sync with the current hub. It does nothing if the watch
+// generation has ended.
 func (in *Inbox) Adopt(era int, epoch, thawed int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -367,10 +375,10 @@ func (in *Inbox) Adopt(era int, epoch, thawed int64) {
 	in.memory.Epoch, in.memory.ResyncedEpoch = epoch, thawed
 }
 
-// deliver takes a batch in, or has it wait. It is called with the lock held.
+// deliver applies a batch, or buffers it until the hub is verified. The lock must be held.
 func (in *Inbox) deliver(r Resource, b batch) {
 	switch {
-	case in.unlisted[r]: // It is of a watch that is about to be ended.
+	case in.unlisted[r]: // Drop events from the previous generation's watch.
 	case in.opened[r] > in.answered:
 		in.waiting[r].merge(b)
 	default:

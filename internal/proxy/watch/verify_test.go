@@ -11,9 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// What an Inbox makes of doubts, questions and answers, one by one.
-
-// knows is an Inbox that remembers hub one, and has listed everything at version 10.
+// syncedInbox returns an Inbox that has verified hub "one" and listed every kind at version 10.
 func knows(t *testing.T) *Inbox {
 	in := NewInbox(func(Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)
@@ -21,20 +19,20 @@ func knows(t *testing.T) *Inbox {
 		in.Replace(r, nil, "10")
 	}
 	if answers(in, one(5)); !in.Verified() {
-		t.Fatal("it doubts its hub")
+		t.Fatal("hub is not verified")
 	}
 	in.Take()
 	return in
 }
 
-// one is hub one's answer, where the own Proxy stands at a seq.
+// hubOne returns the state of hub "one" with the given status.sequence.
 func one(seq int64) HubState {
 	px := &v1alpha1.Proxy{}
 	px.UID, px.Status.Seq = "px", seq
 	return HubState{HubUID: "one", Proxy: px}
 }
 
-// answers answers the present question.
+// verify completes the pending verification with a.
 func answers(in *Inbox, a HubState) {
 	q, _ := in.BeginVerification()
 	in.FinishVerification(q, a)
@@ -55,64 +53,63 @@ func TestTheLastOfTwoListsInDoubtCounts(t *testing.T) {
 func TestWhoKnowsNoHubDoubtsNone(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
 	if in.Lost(SelfProxy); !in.Verified() {
-		t.Error("it doubts a hub that it doesn't know")
+		t.Error("Verified() = false without a known hub, want true")
 	}
 }
 
-// A status may have been emptied by somebody, where the own Proxy was read before; where it wasn't, less than was written was lost.
+// A lower status.sequence is accepted only if the Proxy was being watched, since a user may have
+// cleared the status.
 func TestAStatusThatWasEmptied(t *testing.T) {
 	in := knows(t)
 	if !in.Matches(0, one(0), true) || !in.Verified() {
-		t.Error("an emptied status is taken for another hub's")
+		t.Error("a cleared status was treated as a hub change")
 	}
 	if in.Matches(0, one(0), false) || in.Verified() {
-		t.Error("a status that lacks what was written raises no doubt")
+		t.Error("a lower sequence did not trigger verification")
 	}
 }
 
-// An answer settles what was in doubt before it was asked for, and nothing since.
 func TestAnAnswerSettlesNothingThatCameSince(t *testing.T) {
 	in := knows(t)
 	in.Lost(SelfProxy)
 	q, _ := in.BeginVerification()
 	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
-	in.Replace(LoadBalancers, []Object{a}, "5") // Older than what was known.
+	in.Replace(LoadBalancers, []Object{a}, "5") // This is older than the known version, 10.
 	in.FinishVerification(q, one(5))
 	if d := in.Take(); in.Verified() || in.Frozen() != nil || len(d.Changes) > 0 {
-		t.Errorf("sure %v, frozen %v, changes %+v", in.Verified(), in.Frozen(), d.Changes)
+		t.Errorf("verified = %v, frozen = %v, changes = %+v; want false, nil, none", in.Verified(), in.Frozen(), d.Changes)
 	}
 	answers(in, one(5))
 	if f := in.Frozen(); f == nil || f.Reason != v1alpha1.ReasonHubRestored {
-		t.Errorf("an older list is taken for the hub's: %v", f)
+		t.Errorf("frozen = %v after an older list, want HubRestored", f)
 	}
 }
 
-// replacedHub is an Inbox whose hub one was replaced by hub two.
+// replacedHub returns an Inbox whose hub "one" was replaced by hub "two".
 func replacedHub(t *testing.T) *Inbox {
 	in := knows(t)
 	in.Opened(SelfProxy)
 	answers(in, one(5))
 	in.Lost(LoadBalancers)
 	if answers(in, HubState{HubUID: "two"}); in.Frozen() == nil {
-		t.Fatal("another hub is taken for the same")
+		t.Fatal("the hub replacement was not detected")
 	}
 	return in
 }
 
-// A watch of the hub before says nothing of what the next one has.
 func TestAWatchOfTheHubBeforeDoesNotStand(t *testing.T) {
 	in := replacedHub(t)
 	in.RecordWrite(1, "two", "px2", 1)
 	in.RequestVerification()
 	answers(in, HubState{HubUID: "two"})
 	if era, _ := in.Generation(); era != 2 {
-		t.Errorf("era %d after the Proxy was lost", era)
+		t.Errorf("watch generation = %d after the Proxy disappeared, want 2", era)
 	}
-	in = knows(t) // Its own watch never opened.
+	in = knows(t) // The Proxy's watch has never opened.
 	in.SelfDeleted()
 	in.RequestVerification()
 	if answers(in, HubState{HubUID: "one"}); in.Frozen() == nil {
-		t.Error("a deletion counts that no watch can have seen")
+		t.Error("a delete event was trusted without an open watch")
 	}
 }
 
@@ -132,12 +129,11 @@ func TestAnotherProxyOfThatNameTellsOfARestoredHub(t *testing.T) {
 		t.Errorf("change %+v", c)
 	}
 	if IsProxyNotFound(apierrors.NewConflict(schema.GroupResource{Resource: "proxies"}, "edge-1", nil), "edge-1") {
-		t.Error("a conflict is taken for a hub that has no such Proxy")
+		t.Error("IsProxyNotFound = true for a conflict")
 	}
 }
 
-// TestNobodyRegistersInAHubThatHeDoesNotKnow: it may have become another since it was confirmed, and a proxy that wrote
-// there would know that one from then on.
+// Registration uses Matches, because a write to a changed hub would hide the change.
 func TestNobodyRegistersInAHubThatHeDoesNotKnow(t *testing.T) {
 	px := func(uid types.UID, seq int64) *v1alpha1.Proxy {
 		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Seq: seq}}
@@ -146,16 +142,16 @@ func TestNobodyRegistersInAHubThatHeDoesNotKnow(t *testing.T) {
 		answer HubState
 		same   bool
 	}{
-		"the same":            {HubState{"h", px("p", 5)}, true},
+		"same hub":            {HubState{"h", px("p", 5)}, true},
 		"another hub":         {HubState{"other", px("p", 5)}, false},
-		"it has lost the own": {HubState{"h", nil}, false},
-		"it has another":      {HubState{"h", px("q", 5)}, false},
-		"it is older":         {HubState{"h", px("p", 4)}, false},
+		"missing Proxy":       {HubState{"h", nil}, false},
+		"different Proxy UID": {HubState{"h", px("q", 5)}, false},
+		"lower sequence":      {HubState{"h", px("p", 4)}, false},
 	} {
 		in := NewInbox(func(Resource, string) {})
 		in.memory = HubIdentity{HubUID: "h", ProxyUID: "p", Seq: 5}
 		if in.Matches(0, c.answer, false) != c.same || in.Verified() != c.same {
-			t.Errorf("%s: sure %v", name, in.Verified())
+			t.Errorf("%s: unexpected result, verified = %v", name, in.Verified())
 		}
 	}
 }
@@ -164,19 +160,19 @@ func TestAFileFollowsTheFirstHubAgain(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
 	in.RestoreIdentity(HubIdentity{HubUID: "one", ProxyUID: "p", Seq: 5, Frozen: v1alpha1.ReasonHubReplaced, Stale: true}, false)
 	if m := in.Identity(); m.Frozen != v1alpha1.ReasonHubReplaced || !m.Stale {
-		t.Fatalf("memory %+v", m)
+		t.Fatalf("identity = %+v, want frozen and stale", m)
 	}
 	in.RecordWrite(0, "two", "q", 1)
 	in.Lost(SelfProxy)
 	q, _ := in.BeginVerification()
 	in.FinishVerification(q, HubState{"one", &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "p"}, Status: v1alpha1.ProxyStatus{Seq: 5}}})
 	if m := in.Identity(); in.Frozen() != nil || m.Frozen != "" || m.Stale {
-		t.Errorf("frozen %v, memory %+v once the first hub answers again", in.Frozen(), m)
+		t.Errorf("frozen = %v, identity = %+v; want unfrozen on the original hub", in.Frozen(), m)
 	}
 }
 
-// A hub that has lost something is not the first one again, though it has what was written there since, and another one answered
-// in between.
+// A restored hub still counts as restored after status.sequence catches up, the proxy restarts, and
+// it briefly connects to another hub.
 func TestAHubThatHasLostSomethingIsNotTheFirstAgain(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
 	says := func(a HubState) {
@@ -243,15 +239,15 @@ func TestWatchesOfTheFirstHubAreNotHeardInTheNextEra(t *testing.T) {
 		return n
 	}
 	if n := hear(0); n > 0 {
-		t.Errorf("%d of 3 that the hub before says are heard", n)
+		t.Errorf("%d stores accepted events from the previous generation, want 0", n)
 	}
 	if n := hear(1); n != 3 {
-		t.Errorf("%d of 3 that the hub says are heard", n)
+		t.Errorf("%d stores accepted events from the current generation, want 3", n)
 	}
 	if err := (ownStore{own, 0}).Delete(px); err != nil {
 		t.Error(err)
 	}
 	if x, _ := own.Latest(); x == nil {
-		t.Error("a deletion in the hub before is heard")
+		t.Error("a delete event from the previous generation was accepted")
 	}
 }

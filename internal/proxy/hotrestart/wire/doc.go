@@ -1,4 +1,3 @@
-// Package wire carries messages with open files between two processes of one
-// host: JSON, a length before it, and the files beside it (SCM_RIGHTS), over a
-// unix socket that only the same user may reach.
+// Package wire exchanges length-prefixed JSON messages and file descriptors (SCM_RIGHTS) over a
+// Unix socket. The peer must be root or the same user.
 package wire

@@ -17,23 +17,23 @@ import (
 )
 
 const (
-	// MaxFiles is how many files one message may carry; the kernel takes 253.
+	// MaxFiles is the maximum number of file descriptors per message. The kernel's limit is 253.
 	MaxFiles = 200
 	// maxMessage bounds what a peer can make this process allocate.
 	maxMessage = 64 << 20
 )
 
-// ErrForeign: the other end runs as another user.
-var ErrForeign = errors.New("the peer runs as another user")
+// ErrWrongUser is returned when the peer is neither root nor the current user.
+var ErrForeign = errors.New("the process on the other end of the socket runs as a different user")
 
-// Conn is one end. One goroutine may send while another receives; any may close it.
+// Conn is a connection. Send, Receive and Close may run concurrently with each other.
 type Conn struct {
 	c *net.UnixConn
-	// in is what was read and not yet taken.
+	// in buffers bytes that have not been decoded yet.
 	in []byte
 
 	mu sync.Mutex
-	// files came with it.
+	// files holds received descriptors that Receive has not returned yet.
 	files  []int
 	closed bool
 }
@@ -41,7 +41,7 @@ type Conn struct {
 // Listener accepts Conns.
 type Listener struct{ l *net.UnixListener }
 
-// Listen makes the socket name in a directory anew, for this user only.
+// Listen creates the named socket in dir with mode 0600, replacing any existing one.
 func Listen(dir, name string) (*Listener, error) {
 	var out *Listener
 	err := within(dir, func(at string) error {
@@ -53,7 +53,7 @@ func Listen(dir, name string) (*Listener, error) {
 		if err != nil {
 			return err
 		}
-		// The path leads through a descriptor that is closed soon; and a successor makes the socket anew under the same name.
+		// By the time of Close, the /proc path is invalid and a new process may have reused the name.
 		l.SetUnlinkOnClose(false)
 		if err := os.Chmod(path, 0o600); err != nil {
 			l.Close()
@@ -68,7 +68,7 @@ func Listen(dir, name string) (*Listener, error) {
 	return out, nil
 }
 
-// within runs f with a short name for a directory: a socket's path may have 107 bytes only.
+// withShortPath calls f with a /proc alias for dir, because socket paths are limited to 107 bytes.
 func within(dir string, f func(at string) error) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -86,7 +86,7 @@ func within(dir string, f func(at string) error) error {
 	return failed
 }
 
-// Accept waits for the next peer of the same user, or root; others are turned away.
+// Accept returns the next connection from root or the current user. It closes all others.
 func (l *Listener) Accept() (*Conn, error) {
 	for {
 		c, err := l.l.AcceptUnix()
@@ -100,7 +100,7 @@ func (l *Listener) Accept() (*Conn, error) {
 	}
 }
 
-// Close stops to listen. The socket's name stays.
+// Close stops listening. It does not remove the socket file.
 func (l *Listener) Close() error { return l.l.Close() }
 
 // Dial connects to the socket name in a directory.
@@ -142,15 +142,15 @@ func own(c *net.UnixConn) error {
 		return failed
 	}
 	if peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
-		return fmt.Errorf("%w, the one with ID %d: run this as its user", ErrForeign, peer.Uid)
+		return fmt.Errorf("%w (UID %d); run this command as that user", ErrForeign, peer.Uid)
 	}
 	return nil
 }
 
-// SetDeadline bounds all that is sent and received from now on; the zero time: not at all.
+// SetDeadline sets the read and write deadline. The zero time means no deadline.
 func (c *Conn) SetDeadline(t time.Time) error { return c.c.SetDeadline(t) }
 
-// Close ends the Conn, with what was received and not taken.
+// Close closes the connection and any descriptors that Receive has not returned.
 func (c *Conn) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,7 +162,7 @@ func (c *Conn) Close() error {
 	return c.c.Close()
 }
 
-// Send sends a message and up to MaxFiles files, which stay the caller's.
+// Send sends a message with up to MaxFiles descriptors. The caller still has to close them.
 func (c *Conn) Send(message any, files ...int) error {
 	body, err := json.Marshal(message)
 	if err != nil {
@@ -183,15 +183,15 @@ func (c *Conn) Send(message any, files ...int) error {
 	return nil
 }
 
-// Receive takes the next message, and as many of the files that came as files
-// says after it was decoded. They belong to the caller, also with an error.
+// Receive decodes the next message, then calls files to learn how many descriptors belong to it.
+// The caller must close the returned descriptors.
 func (c *Conn) Receive(message any, files func() int) ([]int, error) {
 	if err := c.fill(4); err != nil {
 		return nil, err
 	}
 	size := int(binary.BigEndian.Uint32(c.in))
 	if size > maxMessage {
-		return nil, fmt.Errorf("receiving: message of %d bytes", size)
+		return nil, fmt.Errorf("received message is too large (%d bytes)", size)
 	}
 	if err := c.fill(4 + size); err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (c *Conn) Receive(message any, files func() int) ([]int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n > len(c.files) {
-		return nil, fmt.Errorf("receiving: %d files came, %d were said to", len(c.files), n)
+		return nil, fmt.Errorf("received %d file descriptors, want %d", len(c.files), n)
 	}
 	out := c.files[:n:n]
 	c.files = c.files[n:]
@@ -234,7 +234,7 @@ func (c *Conn) fill(n int) error {
 	return nil
 }
 
-// keep takes what came in, which is closed with c.
+// storeFiles adds the descriptors in a control message to c.files.
 func (c *Conn) keep(rights []byte) error {
 	messages, err := unix.ParseSocketControlMessage(rights)
 	if err != nil {
@@ -246,10 +246,10 @@ func (c *Conn) keep(rights []byte) error {
 			return fmt.Errorf("receiving files: %w", err)
 		}
 		c.mu.Lock()
-		c.files = append(c.files, fds...) // close-on-exec: ReadMsgUnix asks for it
+		c.files = append(c.files, fds...) // ReadMsgUnix has already set close-on-exec.
 		closed := c.closed
 		c.mu.Unlock()
-		if closed { // Nobody will take them.
+		if closed { // Do not leak descriptors that arrive during Close.
 			c.Close()
 		}
 	}

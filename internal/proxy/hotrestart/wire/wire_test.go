@@ -35,7 +35,7 @@ func pair(t *testing.T, dir string) (a, b *Conn) {
 }
 
 func TestMessagesAndTheirFilesArriveInOrder(t *testing.T) {
-	// A path that is longer than a socket's may be.
+	// Use a path that exceeds the limit for Unix sockets.
 	dir := filepath.Join(t.TempDir(), strings.Repeat("long", 40))
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestMessagesAndTheirFilesArriveInOrder(t *testing.T) {
 			f := os.NewFile(uintptr(fd), "pipe")
 			var n int
 			if _, err := fmt.Fscan(f, &n); err != nil || n != i {
-				t.Fatalf("file of message %d says %d, %v", i, n, err)
+				t.Fatalf("file of message %d contains %d, %v", i, n, err)
 			}
 			f.Close()
 		}
@@ -104,7 +104,7 @@ func TestListeningTakesTheNameOver(t *testing.T) {
 	pair(t, dir)
 	first.Close()
 	if _, err := os.Stat(filepath.Join(dir, "x.sock")); err != nil {
-		t.Errorf("the former took the latter's name away: %v", err)
+		t.Errorf("closing the old listener removed the new socket: %v", err)
 	}
 }
 
@@ -113,6 +113,6 @@ func TestEndOfThePeerIsAnError(t *testing.T) {
 	a.Close()
 	var m message
 	if _, err := b.Receive(&m, func() int { return 0 }); err == nil {
-		t.Error("no error")
+		t.Error("Receive succeeded, want an error")
 	}
 }

@@ -13,20 +13,21 @@ import (
 )
 
 const (
-	// MaxEntries is what one list of a ProxyReport holds.
+	// MaxEntries is the maximum length of each list in a ProxyReport.
 	MaxEntries = 500
-	// UncheckedGracePeriod is how long a member may be unchecked before that is worth a word: a new Service's members are so for a moment.
+	// UncheckedGracePeriod is how long a target may wait for its first health check before it is
+	// reported.
 	UncheckedGracePeriod = 2 * time.Second
 )
 
-// content is one namespace's exceptions, sorted.
+// content is the sorted body of one namespace's ProxyReport.
 type content struct {
 	Refused   []v1alpha1.RefusedFrontend
 	Without   []v1alpha1.RefusedFrontend
 	Members   []v1alpha1.ReportedMember
 	Addresses []v1alpha1.ReportedAddress
 	Serves    []v1alpha1.ServedAddress
-	// Missing are those of namespaces that the hub hasn't.
+	// OrphanedClaims are the address claims of namespaces that do not exist in the hub.
 	Missing   []v1alpha1.MissingServedAddress
 	Truncated bool
 }
@@ -35,22 +36,22 @@ func (c *content) empty() bool {
 	return len(c.Refused)+len(c.Without)+len(c.Members)+len(c.Addresses)+len(c.Serves)+len(c.Missing) == 0 && !c.Truncated
 }
 
-// provesGone says that c holds a word that somebody may act on by letting go.
+// hasGone reports whether any target or address is Gone, which allows the manager to release it.
 func (c *content) provesGone() bool {
 	return slices.ContainsFunc(c.Members, func(m v1alpha1.ReportedMember) bool { return m.State == v1alpha1.ReportedGone }) ||
 		slices.ContainsFunc(c.Addresses, func(a v1alpha1.ReportedAddress) bool { return a.State == v1alpha1.ReportedGone })
 }
 
-// difference says how two contents differ, so that each is written in its time.
+// difference classifies a change to a ProxyReport, which determines how soon it is written.
 type difference int
 
 const (
 	same difference = iota
-	// counts: open connections only.
+	// diffCounts means that only connection counts changed.
 	counts
-	// health: members' health only.
+	// diffHealth means that the health of targets changed.
 	health
-	// proof: what somebody waits for.
+	// diffUrgent means that the manager may be waiting for the change.
 	proof
 )
 
@@ -90,15 +91,14 @@ func drains(ms []v1alpha1.ReportedMember) []v1alpha1.ReportedMember {
 	return out
 }
 
-// exceptions turns what is served into what is to be reported, by namespace.
-// It remembers the health of namespaces in which nothing changed. One
-// goroutine uses it.
+// contentBuilder computes each namespace's ProxyReport from a State. It caches the health entries
+// of unchanged namespaces and is not safe for concurrent use.
 type exceptions struct {
 	explain func(lb.Probe) string
-	// names; nil: none is looked up.
+	// names is nil if the proxy does not resolve DNS names.
 	names   NameErrors
 	tenants map[lb.TenantID]*tenantHealth
-	// verdicts are those of the call before.
+	// lastHealth holds the health results from the previous call.
 	verdicts lb.Health
 }
 
@@ -106,8 +106,8 @@ func newExceptions(explain func(lb.Probe) string, names NameErrors) *exceptions 
 	return &exceptions{explain: explain, names: names, tenants: map[lb.TenantID]*tenantHealth{}}
 }
 
-// of is what s has to say at a time. healthChanged: what is said of members that
-// fail may be another than in the call before. again is when members turn from new to unchecked; zero: not by itself.
+// build returns the report content by namespace, and the time at which the next
+// UncheckedGracePeriod expires, if any. healthChanged is true if failure messages may have changed.
 func (x *exceptions) of(s *State, now time.Time, healthChanged bool) (map[string]*content, time.Time) {
 	out := map[string]*content{}
 	in := func(ns string) *content {
@@ -133,14 +133,14 @@ func (x *exceptions) of(s *State, now time.Time, healthChanged bool) (map[string
 	return out, again
 }
 
-// finish sorts and bounds.
+// finish sorts the lists and truncates them to MaxEntries.
 func (c *content) finish() {
 	slices.SortFunc(c.Refused, compareFrontends)
 	c.Refused = slices.Compact(c.Refused)
 	slices.SortFunc(c.Without, compareFrontends)
 	c.Without = slices.Compact(c.Without)
-	c.Without = c.Without[:min(len(c.Without), MaxEntries)] // Nobody waits for it.
-	// What somebody waits for comes first, so that a long list loses the rest.
+	c.Without = c.Without[:min(len(c.Without), MaxEntries)] // These entries are informational, so Truncated is not set.
+	// Sort Gone and Draining targets first so that they survive truncation.
 	slices.SortFunc(c.Members, func(a, b v1alpha1.ReportedMember) int {
 		return cmp.Or(cmp.Compare(weight(a.State), weight(b.State)), cmp.Compare(a.TargetGroup, b.TargetGroup), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.GroupUID, b.GroupUID))
 	})
@@ -188,7 +188,7 @@ func refused(s *State, in func(string) *content) {
 			c.Refused = append(c.Refused, f)
 			return
 		}
-		f.Port, f.Protocol = 0, "" // What a data plane can't do it can't do for any port.
+		f.Port, f.Protocol = 0, "" // Report degradation once per LoadBalancer, not per port.
 		c.Without = append(c.Without, f)
 	}
 	for _, p := range s.Refused {
@@ -205,18 +205,19 @@ func refused(s *State, in func(string) *content) {
 	}
 }
 
-// partly tells each LoadBalancer that some addresses of a target's name are not sent to.
+// addPartlyUsedNames adds a problem to each LoadBalancer that ignores some addresses of a target's
+// DNS name.
 func partly(t *lb.Snapshot, add func(lb.Problem)) {
 	for _, a := range t.Absent {
 		if a.Used == 0 {
-			continue // It is reported as a member.
+			continue // It is reported as an unhealthy target instead.
 		}
 		p := lb.Problem{Field: "spec.selector", Effect: lb.ServedWithout, Reason: clusterv1.ReasonTargetNotAllowed}
 		if a.Outside > 0 {
-			p.Message = fmt.Sprintf("%d of the addresses of %s, target %q of TargetGroup %s, are no host's or lie in none of the Tenant's target ranges, they are left out: the hub's operator adds their range to spec.targetCIDRs", a.Outside, a.Name, a.Target, a.TargetGroup)
+			p.Message = fmt.Sprintf("ignoring %d of the addresses of %s (target %q in TargetGroup %s): they are not valid host addresses or are outside the Tenant's spec.targetCIDRs; ask the hub operator to allow their range", a.Outside, a.Name, a.Target, a.TargetGroup)
 		} else {
 			p.Reason = clusterv1.ReasonInvalid
-			p.Message = fmt.Sprintf("%s, target %q of TargetGroup %s, stands for %d addresses, of which %d are used: use several names", a.Name, a.Target, a.TargetGroup, a.Used+a.Beyond, a.Used)
+			p.Message = fmt.Sprintf("%s (target %q in TargetGroup %s) resolves to %d addresses, but only %d are used; split them across several DNS names", a.Name, a.Target, a.TargetGroup, a.Used+a.Beyond, a.Used)
 		}
 		in := map[lb.GroupID]bool{}
 		for id, g := range t.Groups {
@@ -231,8 +232,8 @@ func partly(t *lb.Snapshot, add func(lb.Problem)) {
 	}
 }
 
-// draining names each target that is to be drained: Draining while connections
-// are open to any of its addresses, else Gone. Those that it no longer has count too.
+// addDraining reports each draining target as Draining while any of its current or former addresses
+// has connections, and as Gone otherwise.
 func draining(s *State, in func(string) *content) {
 	for _, tg := range s.Draining {
 		open := s.Observation.Draining[lb.TenantID(tg.Namespace)]
@@ -260,14 +261,14 @@ func draining(s *State, in func(string) *content) {
 			switch {
 			case !any:
 				add(own, v1alpha1.ReportedGone, 0)
-			case !listed: // By it alone it is asked whether the target is gone.
+			case !listed: // The manager looks up the target by this address only.
 				add(own, v1alpha1.ReportedDraining, 0)
 			}
 		}
 	}
 }
 
-// cut bounds a text by the API's limit, at a whole character.
+// truncate shortens s to at most limit bytes without splitting a character.
 func cut(s string, limit int) string {
 	if len(s) <= limit {
 		return s

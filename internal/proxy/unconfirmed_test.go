@@ -14,7 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
-// A namespace whose reports the hub does not take, in whatever way it does not, holds up nobody else.
 func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 	for how, within := range map[string]time.Duration{"unavailable": 2 * time.Second, "timeout": 2 * time.Second, "error": time.Second, "hang": 4 * time.Second, "broken": 2 * time.Second} {
 		t.Run(how, func(t *testing.T) {
@@ -31,10 +30,10 @@ func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 				settle(within)
 				w.reports("good", "n1 Gone 0")
 				if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] != last {
-					t.Errorf("status %+v, wanted [bad] held, and through %s", st, last)
+					t.Errorf("status = %+v, want namespace bad unconfirmed and applied version %s", st, last)
 				}
 
-				// Nor while it is tried again, which is done more and more seldom.
+				// Retries back off and do not block other namespaces either.
 				calls := w.hub.troubled
 				for i := range 100 {
 					good.Spec.Targets[0].Name, good.Generation = fmt.Sprint("n", i), int64(i+2)
@@ -42,24 +41,25 @@ func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 					settle(time.Second)
 					w.reports("good", fmt.Sprintf("n%d Gone 0", i))
 					if got := w.status().AppliedResourceVersions[ack.TargetGroups]; got != fmt.Sprint(w.version) {
-						t.Fatalf("through %s after a second, wanted %d", got, w.version)
+						t.Fatalf("applied version = %s after one second, want %d", got, w.version)
 					}
 				}
 				if n := w.hub.troubled - calls; n < 2 || n > 10 {
-					t.Errorf("%d writes tried in 100 s", n)
+					t.Errorf("got %d write attempts in 100s, want 2 to 10", n)
 				}
 				w.foreign(func(h *fakeHub) { delete(h.trouble, "bad") })
 				settle(70 * time.Second)
 				w.reports("bad", "n1 Gone 0")
 				if held := w.status().Held; len(held) != 0 {
-					t.Errorf("held %v after it could be written", held)
+					t.Errorf("unconfirmed namespaces = %v after recovery, want none", held)
 				}
 			})
 		})
 	}
 }
 
-// A hub that is away is no trouble of a namespace: once it is back, all is said at once.
+// A hub outage is not attributed to any namespace, so reporting resumes without per-namespace
+// backoff.
 func TestAHubThatWasAwayHoldsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -78,7 +78,6 @@ func TestAHubThatWasAwayHoldsNothing(t *testing.T) {
 	})
 }
 
-// Nor is a hub that answers nobody, and later does.
 func TestAHubThatHungHoldsNothingForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -97,8 +96,8 @@ func TestAHubThatHungHoldsNothingForLong(t *testing.T) {
 	})
 }
 
-// A port that is refused in a namespace that takes no report is nobody's to learn of: nothing counts as served there
-// before the namespace, made anew, has been told.
+// A rejected port cannot be reported in a terminating namespace. The namespace must stay
+// unconfirmed, or the port would appear to be served.
 func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -115,13 +114,13 @@ func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
 		w.list(proxytest.Class(), l, a, proxytest.TargetGroup("shop", node(1, "")))
 		settle(time.Second)
 		if st := w.status(); !slices.Equal(st.Held, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
-			t.Errorf("status %+v, wanted [shop] held", st)
+			t.Errorf("status = %+v, want namespace shop unconfirmed", st)
 		}
-		// It is tried again only where there is something else to say.
+		// The write is retried early only if the content changes.
 		tried := w.hub.ended
 		settle(20 * time.Second)
 		if n := w.hub.ended - tried; n > 0 {
-			t.Errorf("%d writes to a namespace that ends", n)
+			t.Errorf("got %d writes to a terminating namespace, want 0", n)
 		}
 		w.foreign(func(h *fakeHub) { delete(h.ending, "shop") })
 		next, at := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
@@ -132,7 +131,7 @@ func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
 			t.Errorf("the report is %+v", r)
 		}
 		if held := w.status().Held; len(held) != 0 {
-			t.Errorf("held %v after it could be written", held)
+			t.Errorf("unconfirmed namespaces = %v after recovery, want none", held)
 		}
 	})
 }

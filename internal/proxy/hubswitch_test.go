@@ -11,9 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// What is written reaches another hub, while the watches of the first still stand.
+// In these tests, writes reach a different hub while the watches stay connected to the original
+// one.
 
-// replaced points what is written to another hub, where a Proxy of this name was before; the watches stay where they are.
+// redirectWrites switches to a different hub that has a Proxy with the same name, without breaking
+// the watches.
 func (w *world) replaced() {
 	w.hub.replace("another")
 	w.hub.mu.Lock()
@@ -50,7 +52,6 @@ func TestAnotherHubIsNotAdoptedByAWriteThatConflicts(t *testing.T) {
 	})
 }
 
-// Its own Proxy was read before, so this is no first registration.
 func TestARegistrationAnewLooksWhoseHubItIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()
@@ -63,7 +64,7 @@ func TestARegistrationAnewLooksWhoseHubItIs(t *testing.T) {
 		px := w.hub.proxies["edge-1"].DeepCopy()
 		w.hub.mu.Unlock()
 		w.replaced()
-		// The watch's last word of the first hub is that somebody has emptied it.
+		// The last event from the original hub clears the status, which triggers a new registration.
 		px.Status, px.ResourceVersion = v1alpha1.ProxyStatus{}, "2000"
 		w.proxy.own.Set(px, px.ResourceVersion)
 		settle(5 * time.Second)
@@ -77,6 +78,6 @@ func TestAWriteDoesNotMakeAnotherHubKnown(t *testing.T) {
 	in.RecordWrite(0, "one", "px", 5)
 	in.RecordWrite(0, "two", "other", 1)
 	if m := in.Identity(); m.HubUID != "one" || m.ProxyUID != "px" || m.Seq != 5 || in.Verified() {
-		t.Errorf("memory %+v, sure %v", m, in.Verified())
+		t.Errorf("identity = %+v, verified = %v; want the original hub, unverified", m, in.Verified())
 	}
 }

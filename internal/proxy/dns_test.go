@@ -17,12 +17,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// named is a target that is known by a name alone.
+// dnsTarget returns a target that has only a DNS name.
 func named(state v1alpha1.TargetState) v1alpha1.Target {
 	return v1alpha1.Target{Name: "elb", UID: "u-elb", Addresses: []string{"elb.example.com"}, State: state}
 }
 
-// members are the addresses that the proxy's only LoadBalancer sends to.
+// expectTargets checks the applied target addresses in namespace shop.
 func (w *world) members(want ...string) {
 	w.t.Helper()
 	w.dp.mu.Lock()
@@ -36,7 +36,7 @@ func (w *world) members(want ...string) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		w.t.Errorf("members %v, wanted %v", got, want)
+		w.t.Errorf("targets = %v, want %v", got, want)
 	}
 }
 
@@ -49,9 +49,9 @@ func TestNamesOfTargetsAreFollowed(t *testing.T) {
 		settle(time.Second)
 		w.serves("192.0.2.1:80/TCP")
 		w.members()
-		w.reports("shop") // It is being looked up.
+		w.reports("shop") // A pending lookup is not reported.
 		if !slices.Equal(w.names.wanted, []string{"elb.example.com"}) {
-			t.Errorf("wants %v", w.names.wanted)
+			t.Errorf("names to resolve = %v, want elb.example.com", w.names.wanted)
 		}
 		w.names.stand("elb.example.com", errors.New("no such host"))
 		settle(time.Second)
@@ -62,7 +62,7 @@ func TestNamesOfTargetsAreFollowed(t *testing.T) {
 		w.checker.find(lb.Healthy)
 		settle(time.Second)
 		w.reports("shop")
-		w.names.stand("elb.example.com", errors.New("name server is away"), "10.0.0.1", "10.0.0.2")
+		w.names.stand("elb.example.com", errors.New("name server is unreachable"), "10.0.0.1", "10.0.0.2")
 		settle(time.Second)
 		w.members("10.0.0.1", "10.0.0.2")
 		w.reports("shop")
@@ -70,19 +70,18 @@ func TestNamesOfTargetsAreFollowed(t *testing.T) {
 		w.delete(a)
 		settle(time.Second)
 		if len(w.names.wanted) > 0 {
-			t.Errorf("still wants %v", w.names.wanted)
+			t.Errorf("names to resolve = %v, want none", w.names.wanted)
 		}
 	})
 }
 
-// What else a name stands for is left out, and the LoadBalancer says how much.
 func TestAddressesThatAreLeftOutAreReported(t *testing.T) {
 	for what, c := range map[string]struct {
 		addresses []string
 		says      string
 	}{
-		"outside": {[]string{"10.0.0.1", "192.0.2.9"}, "1 of the addresses of elb.example.com"},
-		"beyond":  {many(70), "stands for 70 addresses, of which 64 are used"},
+		"outside":    {[]string{"10.0.0.1", "192.0.2.9"}, "1 of the addresses of elb.example.com"},
+		"over limit": {many(70), "resolves to 70 addresses, but only 64 are used"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -139,7 +138,6 @@ func TestNamesOfTheLastGoodFileAreFollowedToo(t *testing.T) {
 	})
 }
 
-// What the data plane serves without something is told, once for a LoadBalancer.
 func TestWhatIsServedWithoutSomethingIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -158,7 +156,7 @@ func TestWhatIsServedWithoutSomethingIsReported(t *testing.T) {
 	})
 }
 
-// A target that has several addresses is gone when no connection is open to any of them.
+// A target with several addresses is Gone only when none of them has connections.
 func TestATargetIsGoneWithItsLastAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
@@ -184,7 +182,7 @@ func TestATargetIsGoneWithItsLastAddress(t *testing.T) {
 		settle(time.Second)
 		w.reports("shop", "elb Gone 0")
 		if got := w.report("shop").Members[0].Address; got != "elb.example.com" {
-			t.Errorf("gone under the address %s", got)
+			t.Errorf("reported address = %s, want elb.example.com", got)
 		}
 	})
 }

@@ -11,15 +11,15 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// A fenced proxy serves nothing before its hub says otherwise, whichever that is.
+// These tests check that a hub restore or replacement does not lift a fence prematurely.
 
-// servesNothingFor fails the test if anything is served, at any moment of a time, or named as served.
+// expectIdleFor fails the test if the proxy serves or claims any address during d.
 func (w *world) servesNothingFor(d time.Duration) {
 	w.t.Helper()
 	for range d / time.Millisecond {
 		settle(time.Millisecond)
 		if got, _ := w.dp.served(); len(got) > 0 {
-			w.t.Fatalf("it serves %v", got)
+			w.t.Fatalf("listeners = %v, want none", got)
 		}
 		for _, ns := range []string{"shop", "lab", "ops"} {
 			w.wantAgainst(ns)
@@ -50,7 +50,7 @@ func TestAFencedProxyServesNothingBeforeAReplacedHub(t *testing.T) {
 		}
 		w.proxy.inbox.Replace(watch.Addresses, nil, w.next())
 		w.servesNothingFor(time.Second)
-		// This one has not fenced it, and is followed.
+		// The new hub has no fence, so the proxy serves its objects.
 		w.set(f.web)
 		w.set(f.webAt)
 		w.set(f.class_)
@@ -85,7 +85,7 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 		w.hub.mu.Unlock()
 		w.proxy.inbox.Lost(watch.SelfProxy)
 		w.servesNothingFor(time.Second)
-		// The resources are known before the own Proxy.
+		// The lists arrive before the proxy can register.
 		w.list(f.all()...)
 		w.servesNothingFor(time.Second)
 		w.hub.mu.Lock()
@@ -93,7 +93,7 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 		w.hub.mu.Unlock()
 		w.servesNothingFor(3 * time.Second)
 		if era, _ := w.proxy.inbox.Generation(); era != 1 {
-			t.Errorf("era %d: it does not know that the hub was restored", era)
+			t.Errorf("watch generation = %d after the restore, want 1", era)
 		}
 		w.fence(nil)
 		settle(time.Second)
@@ -101,7 +101,8 @@ func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
 	})
 }
 
-// All of the other hub may be known before the loop hears that it is another: nothing is claimed of what it did not run.
+// A fenced proxy claims no addresses, even if the new hub's lists arrive in the same update as the
+// hub change.
 func TestAFencedProxyDoesNotFreeze(t *testing.T) {
 	f := newFleet()
 	in := watch.NewInbox(func(watch.Resource, string) {})
@@ -128,19 +129,18 @@ func TestAFencedProxyDoesNotFreeze(t *testing.T) {
 	list("20", "two")
 	l.takeIn(watch.SelfState{Known: true})
 	if s := l.picture.Frozen(); s != nil || !l.picture.InSync() || len(l.builder.Program().Listeners) > 0 {
-		t.Errorf("frozen %+v, behind %v, %d listeners", s, !l.picture.InSync(), len(l.builder.Program().Listeners))
+		t.Errorf("frozen = %+v, out of sync = %v, listeners = %d; want nil, false, 0", s, !l.picture.InSync(), len(l.builder.Program().Listeners))
 	}
 }
 
-// Whatever the own Proxy's watch says while the hub is in doubt, it lifts no fence.
 func TestAHubInDoubtLiftsNoFence(t *testing.T) {
 	for name, says := range map[string]func(own *watch.Self){
-		"it lacks the Proxy": func(own *watch.Self) {
+		"Proxy is missing": func(own *watch.Self) {
 			if err := own.ProxyStore(0).Replace(nil, "9000"); err != nil {
 				panic(err)
 			}
 		},
-		"it has one that is not fenced": func(own *watch.Self) {
+		"Proxy is not fenced": func(own *watch.Self) {
 			px := &v1alpha1.Proxy{}
 			px.Name, px.ResourceVersion = "edge-1", "9000"
 			if err := own.ProxyStore(0).Replace([]any{px}, "9000"); err != nil {
@@ -174,7 +174,7 @@ func TestAHubInDoubtLiftsNoFence(t *testing.T) {
 	}
 }
 
-// A fence counts from when it was read, though the data plane took nothing before the hub changed.
+// The proxy remembers a fence even if Apply kept failing until after the hub changed.
 func TestAFenceThatWasNotAppliedIsNotForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet()

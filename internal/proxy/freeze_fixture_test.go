@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// fleetOf are two tenants' objects, and a namespace of no Tenant.
+// testObjects holds the objects of two tenants and of one namespace without a Tenant.
 type fleetOf struct {
 	web, api, own          *clusterv1.LoadBalancer
 	webAt, apiAt, ownAt    *v1alpha1.Address
@@ -33,17 +33,17 @@ func (f fleetOf) all() []watch.Object {
 	return []watch.Object{f.web, f.webAt, f.webNodes, f.api, f.apiAt, f.own, f.ownAt, f.class_, f.shop, proxytest.Tenant("lab", 0, 0)}
 }
 
-// ours are the sockets of a fleet.
+// allSockets are the listeners that testObjects produce.
 var ours = []string{"192.0.2.1:80/TCP", "192.0.2.2:80/TCP", "192.0.2.3:80/TCP"}
 
-// lost has all watches break, as when an API server ends.
+// breakWatches ends all watches, as when the API server stops.
 func (w *world) lost() {
 	for r := range watch.NumResources + 1 {
 		w.proxy.inbox.Lost(r)
 	}
 }
 
-// opened opens the own Proxy's watch; the others' lists open theirs.
+// openProxyWatch opens the watch of the Proxy. Other watches open with their lists.
 func (w *world) opened() {
 	w.proxy.inbox.Opened(watch.SelfProxy)
 	w.hub.mu.Lock()
@@ -56,7 +56,6 @@ func (w *world) opened() {
 	w.proxy.own.Set(px, px.ResourceVersion)
 }
 
-// condition is the Proxy's HubChanged.
 func (w *world) condition() metav1.Condition {
 	st := w.status()
 	if c := meta.FindStatusCondition(st.Conditions, v1alpha1.ConditionHubChanged); c != nil {
@@ -65,12 +64,13 @@ func (w *world) condition() metav1.Condition {
 	return metav1.Condition{}
 }
 
-// isFrozen fails the test unless the proxy says so, for a reason, and proves nothing.
+// expectFrozen checks that HubChanged is True with the given reason and that no versions are
+// acknowledged.
 func (w *world) isFrozen(reason string) {
 	w.t.Helper()
 	st, c := w.status(), w.condition()
 	if c.Status != metav1.ConditionTrue || c.Reason != reason || len(st.AppliedResourceVersions) != 0 || st.Boot != w.proxy.Boot() {
-		w.t.Fatalf("wanted %s and nothing in through; status %+v", reason, st)
+		w.t.Fatalf("want reason %s and no applied versions, got status %+v", reason, st)
 	}
 }
 
@@ -78,11 +78,11 @@ func (w *world) isThawed(epoch int64) {
 	w.t.Helper()
 	st, c := w.status(), w.condition()
 	if c.Status != metav1.ConditionFalse || len(st.AppliedResourceVersions) == 0 || st.Epoch != epoch || st.ThawedEpoch != epoch || len(st.Held) > 0 {
-		w.t.Fatalf("wanted HubChanged=False, through and epoch %d; status %+v", epoch, st)
+		w.t.Fatalf("want HubChanged=False, applied versions and epoch %d, got status %+v", epoch, st)
 	}
 }
 
-// against are the addresses that a namespace's report names as served against the ledger.
+// claims returns the address claims in a namespace's ProxyReport.
 func (w *world) against(namespace string) (out []string) {
 	r := w.report(namespace)
 	if r == nil {
@@ -97,11 +97,12 @@ func (w *world) against(namespace string) (out []string) {
 func (w *world) wantAgainst(namespace string, want ...string) {
 	w.t.Helper()
 	if got := w.against(namespace); !slices.Equal(got, want) {
-		w.t.Fatalf("%s serves %v against the ledger, wanted %v", namespace, got, want)
+		w.t.Fatalf("claims in %s = %v, want %v", namespace, got, want)
 	}
 }
 
-// restored is a world whose hub has gone back to before the fleet was there, all of which its proxy served.
+// startWithRestoredHub returns a proxy that serves f, and whose hub was restored to a backup
+// without f.
 func restored(t *testing.T, dir string, f fleetOf) *world {
 	w := newWorld(t, dir)
 	w.opened()
@@ -130,10 +131,10 @@ func (w *world) fence(f *v1alpha1.Fence) {
 	w.hub.put(px)
 }
 
-// frozen waits until a process says that the hub has changed.
+// waitFrozen waits until p reports HubChanged=True.
 func (s *site) frozen(p *process) {
 	s.t.Helper()
-	s.until("the process to say that the hub has changed", func() bool {
+	s.until("the process reports HubChanged", func() bool {
 		s.hub.mu.Lock()
 		defer s.hub.mu.Unlock()
 		px := s.hub.proxies["edge-1"]

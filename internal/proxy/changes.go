@@ -8,8 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// touches says that an object changed of which something is served, though
-// what is served is the same: somebody waits for its new generation.
+// servedObjectChanged reports whether a pending change affects a LoadBalancer that p serves. The
+// manager waits for the new generation to be acknowledged, even if the Config is the same.
 func (l *loop) touches(p *lb.Program) bool {
 	for _, c := range l.changes {
 		if c.Resource != watch.LoadBalancers {
@@ -26,12 +26,12 @@ func (l *loop) touches(p *lb.Program) bool {
 	return false
 }
 
-// structural says that more than health differs.
+// isStructural reports whether c contains anything other than health changes.
 func structural(c *lb.Changes) bool {
 	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups) > 0
 }
 
-// removes says that something that was served is not, or not in that form.
+// removesOrModifies reports whether c removes or modifies any existing part of the Config.
 func removes(c *lb.Changes) bool {
 	return slices.ContainsFunc(c.Listeners, func(x lb.ListenerChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Frontends, func(x lb.FrontendChange) bool { return x.Old != nil }) ||

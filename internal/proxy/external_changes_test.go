@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// refusing is a world in which web's only port is refused, and which says so.
+// startWithRejectedPort returns a proxy that has reported the only port of shop/web as rejected.
 func refusing(t *testing.T) *world {
 	w := newWorld(t, "")
 	w.dp.refuse[lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}] = "PortInUse"
@@ -27,7 +27,7 @@ func refusing(t *testing.T) *world {
 	return w
 }
 
-// foreign does something to the hub that the proxy did not.
+// modifyHub changes the hub as another client would.
 func (w *world) foreign(do func(h *fakeHub)) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -38,11 +38,11 @@ func (w *world) stillRefused(when string) {
 	w.t.Helper()
 	r := w.report("shop")
 	if r == nil || len(r.Refused) != 1 || r.Boot != w.proxy.Boot() {
-		w.t.Errorf("%s: report %+v, wanted the refusal", when, r)
+		w.t.Errorf("%s: report = %+v, want one rejected port", when, r)
 		return
 	}
 	if st := w.status(); st.Reports != r.ResourceVersion {
-		w.t.Errorf("%s: status covers reports up to %s, the report is %s", when, st.Reports, r.ResourceVersion)
+		w.t.Errorf("%s: status.reportResourceVersion = %s, want %s", when, st.Reports, r.ResourceVersion)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestAReportThatSomebodyChangesIsWrittenAgain(t *testing.T) {
 		settle(100 * time.Millisecond)
 		w.stillRefused("changed")
 
-		// Who does so all the time is contradicted once a second.
+		// Repeated edits are reverted at most once per second.
 		before := w.hub.version
 		for range 100 {
 			change()
@@ -80,7 +80,7 @@ func TestAReportThatSomebodyChangesIsWrittenAgain(t *testing.T) {
 		settle(2 * time.Second)
 		w.stillRefused("changed all the time")
 		if n := w.hub.version - before - 100; n > 40 {
-			t.Errorf("%d writes in ten seconds against somebody who writes ten times a second", n)
+			t.Errorf("got %d writes in response to 100 edits, want at most 40", n)
 		}
 	})
 }
@@ -96,13 +96,13 @@ func TestWhatHappenedToReportsBetweenTwoWatchesIsSeen(t *testing.T) {
 		settle(100 * time.Millisecond)
 		w.stillRefused("missing in a list")
 
-		// A list as old as the last write says nothing about it.
+		// A list from before the last write is ignored.
 		settle(5 * time.Second)
 		before := w.report("shop").ResourceVersion
 		w.foreign(func(h *fakeHub) { h.own.ReplaceReports(nil, "1001") })
 		settle(2 * time.Second)
 		if after := w.report("shop").ResourceVersion; after != before {
-			t.Errorf("an old list causes a write: version %s, was %s", after, before)
+			t.Errorf("stale list caused a write: version = %s, want %s", after, before)
 		}
 	})
 }
@@ -122,11 +122,11 @@ func TestALostGoneIsSaidAgain(t *testing.T) {
 
 func TestAStatusThatSomebodyChangesIsWrittenAgain(t *testing.T) {
 	for name, change := range map[string]func(*v1alpha1.Proxy){
-		"emptied":  func(px *v1alpha1.Proxy) { px.Status = v1alpha1.ProxyStatus{} },
-		"moved on": func(px *v1alpha1.Proxy) { px.Status.AppliedResourceVersions[ack.LoadBalancers] = "999999" },
-		"unheld":   func(px *v1alpha1.Proxy) { px.Status.Reports = "" },
-		"replaced": func(px *v1alpha1.Proxy) { px.UID, px.Status = "another", v1alpha1.ProxyStatus{} },
-		"pool":     func(px *v1alpha1.Proxy) { px.Spec.Pool = "core" },
+		"emptied":           func(px *v1alpha1.Proxy) { px.Status = v1alpha1.ProxyStatus{} },
+		"wrong versions":    func(px *v1alpha1.Proxy) { px.Status.AppliedResourceVersions[ack.LoadBalancers] = "999999" },
+		"no report version": func(px *v1alpha1.Proxy) { px.Status.Reports = "" },
+		"replaced":          func(px *v1alpha1.Proxy) { px.UID, px.Status = "another", v1alpha1.ProxyStatus{} },
+		"pool":              func(px *v1alpha1.Proxy) { px.Spec.Pool = "core" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -146,14 +146,14 @@ func TestAStatusThatSomebodyChangesIsWrittenAgain(t *testing.T) {
 				settle(time.Second)
 				got := w.status()
 				if got.Seq <= want.Seq && name != "emptied" && name != "replaced" {
-					t.Errorf("seq %d, was %d", got.Seq, want.Seq)
+					t.Errorf("sequence = %d, want more than %d", got.Seq, want.Seq)
 				}
 				got.Seq = want.Seq
 				for i := range got.Conditions {
 					got.Conditions[i].LastTransitionTime = want.Conditions[i].LastTransitionTime
 				}
 				if fmt.Sprint(got) != fmt.Sprint(want) {
-					t.Errorf("status %+v, wanted %+v", got, want)
+					t.Errorf("status %+v, want %+v", got, want)
 				}
 				w.hub.mu.Lock()
 				defer w.hub.mu.Unlock()
