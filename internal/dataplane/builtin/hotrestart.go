@@ -20,16 +20,16 @@ var _ dataplane.Heritable = (*Dataplane)(nil)
 // bindKey identifies a socket by its protocol and local address.
 type bound struct {
 	Protocol lb.Protocol    `json:"protocol"`
-	At       netip.AddrPort `json:"at"`
+	At       netip.AddrPort `json:"address"`
 }
 
 // flowState describes a UDP flow to the new process. It accompanies the flow's upstream socket.
 type handedFlow struct {
 	Client   netip.AddrPort `json:"client"`
 	Frontend lb.FrontendID  `json:"frontend"`
-	Member   lb.MemberKey   `json:"member"`
+	Member   lb.MemberKey   `json:"target"`
 	// Idle is the time since the last datagram in either direction.
-	Quiet time.Duration `json:"quiet"`
+	Quiet time.Duration `json:"idle"`
 }
 
 func (d *Dataplane) boundTo(s lb.Socket) bound {
