@@ -46,11 +46,11 @@ func openFiles(t testing.TB) int {
 
 // FuzzInherit checks that arbitrary metadata and file types cause no panic or descriptor leak.
 func FuzzInherit(f *testing.F) {
-	f.Add(`{"protocol":"TCP","at":"127.0.0.1:PORT"}`, byte(0), `{}`, byte(1))
-	f.Add(`{"protocol":"UDP","at":"127.0.0.1:PORT"}`, byte(1), `{"client":"127.0.0.9:9","frontend":{"Tenant":"tenant","LoadBalancer":"dns","Address":"127.0.0.1","Protocol":"UDP","Port":PORT},"member":{"UID":"m1","Address":"127.0.1.1"},"quiet":-9223372036854775808}`, byte(1))
-	f.Add(`{"protocol":"UDP","at":"127.0.0.1:PORT"}`, byte(2), `{"client":"","frontend":{"Tenant":"tenant","LoadBalancer":"dns","Address":"127.0.0.1","Protocol":"UDP","Port":PORT},"member":{"UID":"m1","Address":"127.0.1.1"}}`, byte(3))
-	f.Add("{\"protocol\":\"UDP\",\"at\":\"127.0.0.1:PORT\"}\n{\"protocol\":\"UDP\",\"at\":\"127.0.0.1:PORT\"}\n{\"protocol\":\"TCP\",\"at\":\"127.0.0.1:PORT\"}", byte(0), "7\nnull", byte(0))
-	f.Add(`{"protocol":"TCP","at":""}`, byte(3), `{"frontend":{"Address":"x"}}`, byte(2))
+	f.Add(`{"protocol":"TCP","address":"127.0.0.1:PORT"}`, byte(0), `{}`, byte(1))
+	f.Add(`{"protocol":"UDP","address":"127.0.0.1:PORT"}`, byte(1), `{"client":"127.0.0.9:9","frontend":{"Tenant":"tenant","LoadBalancer":"dns","Address":"127.0.0.1","Protocol":"UDP","Port":PORT},"target":{"UID":"m1","Address":"127.0.1.1"},"idle":-9223372036854775808}`, byte(1))
+	f.Add(`{"protocol":"UDP","address":"127.0.0.1:PORT"}`, byte(2), `{"client":"","frontend":{"Tenant":"tenant","LoadBalancer":"dns","Address":"127.0.0.1","Protocol":"UDP","Port":PORT},"target":{"UID":"m1","Address":"127.0.1.1"}}`, byte(3))
+	f.Add("{\"protocol\":\"UDP\",\"address\":\"127.0.0.1:PORT\"}\n{\"protocol\":\"UDP\",\"address\":\"127.0.0.1:PORT\"}\n{\"protocol\":\"TCP\",\"address\":\"127.0.0.1:PORT\"}", byte(0), "7\nnull", byte(0))
+	f.Add(`{"protocol":"TCP","address":""}`, byte(3), `{"frontend":{"Address":"x"}}`, byte(2))
 	f.Fuzz(func(t *testing.T, listeners string, listenerKind byte, flows string, flowKind byte) {
 		port := freeUDPPort(t, "127.0.0.1")
 		members := []lb.Member{memberAt("m1", "127.0.1.1")}
