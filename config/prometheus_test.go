@@ -53,8 +53,8 @@ func TestPrometheusReadsOurNamespacesAlone(t *testing.T) {
 // Alerts must fire when a series is absent, and must match reasons that the API defines.
 func TestAlertsKnowWhatThereIs(t *testing.T) {
 	expressions, reasons := map[string]string{}, []string{
-		clusterv1.ReasonPending, clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonPartlyServed, clusterv1.ReasonNotServed,
-		clusterv1.ReasonHubChanged, clusterv1.ReasonWaitingForService, clusterv1.ReasonServiceRefused,
+		clusterv1.ReasonPending, clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonPartiallyServed, clusterv1.ReasonNotServed,
+		clusterv1.ReasonHubChanged, clusterv1.ReasonWaitingForService, clusterv1.ReasonServiceRejected,
 	}
 	file := struct {
 		Groups []struct {
@@ -70,9 +70,9 @@ func TestAlertsKnowWhatThereIs(t *testing.T) {
 		}
 	}
 	for alert, part := range map[string]string{
-		"FairleadNotServed":   `{reason=~"` + strings.Join(reasons, "|") + `"}`,
-		"FairleadAgentSilent": `(up{job="fairlead-agent"}) unless`,
-		"FairleadNoManager":   `absent(`,
+		"FairleadLoadBalancerNotReady": `{reason=~"` + strings.Join(reasons, "|") + `"}`,
+		"FairleadAgentDisconnected":    `(up{job="fairlead-agent"}) unless`,
+		"FairleadManagerNoLeader":      `absent(`,
 	} {
 		if !strings.Contains(expressions[alert], part) {
 			t.Errorf("expression of alert %s does not contain %s: %s", alert, part, expressions[alert])

@@ -49,7 +49,7 @@ metadata:
 spec:
   proxy:
     pool: edge
-    clientAddress: Keep
+    sourceIP: Preserve
   addressPools: [public]
 ---
 apiVersion: fairlead.dev/v1alpha1

@@ -7,7 +7,7 @@ metadata:
   name: proxy-hosts
 spec:
   proxyHosts: {pool: edge, ports: 20000-29999}
-  perTenant: 100
+  maxPerTenant: 100
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
@@ -27,4 +27,4 @@ metadata:
 spec:
   ranges: [192.0.2.220/32]
   granularity: Port
-  perTenant: 10
+  maxPerTenant: 10

@@ -8,7 +8,7 @@ metadata:
 spec:
   ranges: [192.0.2.210/32]
   requestable: true
-  share: Any
+  sharingPolicy: Any
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass

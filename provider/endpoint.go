@@ -47,7 +47,7 @@ func gate(s said) passage {
 	case !isSet(cluster) || sameEndpoint(cluster, s.loadBalancer):
 	case s.exists: // Other controllers handle a mismatch between the Cluster and the LoadBalancer.
 	case !isSet(s.loadBalancer):
-		return passage{wait: diag.Problemf(contract.ReasonEndpointNotPushed, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", text(cluster))}
+		return passage{wait: diag.Problemf(contract.ReasonEndpointNotPropagated, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", text(cluster))}
 	default:
 		return passage{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster's endpoint %s differs from the LoadBalancer's spec.endpoint %s. Set both to the same value.", text(cluster), text(s.loadBalancer))}
 	}
@@ -55,7 +55,7 @@ func gate(s said) passage {
 	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.own):
 		return passage{endpoint: s.own}
 	case s.exists && isSet(s.own):
-		return passage{endpoint: s.own, differs: diag.Problemf(contract.ReasonEndpointDiffers, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", text(s.loadBalancer), text(s.own))}
+		return passage{endpoint: s.own, differs: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", text(s.loadBalancer), text(s.own))}
 	}
 	push := s.loadBalancer
 	return passage{push: &push, endpoint: push}

@@ -24,13 +24,13 @@ func TestGate(t *testing.T) {
 		"LoadBalancer overrides object":        {said: said{loadBalancer: a, own: b}, push: true, endpoint: a},
 		"LoadBalancer matches object":          {said: said{loadBalancer: a, own: a}, endpoint: a},
 		"hosts are case-insensitive":           {said: said{loadBalancer: a, own: clusterv1.Endpoint{Host: "A.example", Port: 443}}, endpoint: clusterv1.Endpoint{Host: "A.example", Port: 443}},
-		"Cluster endpoint not propagated":      {said: said{cluster: a, controlPlane: true}, wait: contract.ReasonEndpointNotPushed},
-		"not propagated, object matches":       {said: said{cluster: a, own: a, controlPlane: true}, wait: contract.ReasonEndpointNotPushed},
+		"Cluster endpoint not propagated":      {said: said{cluster: a, controlPlane: true}, wait: contract.ReasonEndpointNotPropagated},
+		"not propagated, object matches":       {said: said{cluster: a, own: a, controlPlane: true}, wait: contract.ReasonEndpointNotPropagated},
 		"Cluster conflicts":                    {said: said{cluster: a, loadBalancer: b, controlPlane: true}, wait: contract.ReasonEndpointConflict},
 		"Cluster matches":                      {said: said{cluster: a, loadBalancer: a, controlPlane: true}, push: true, endpoint: a},
 		"workload ignores Cluster":             {said: said{cluster: a, loadBalancer: b}, push: true, endpoint: b},
 		"exists, Cluster differs":              {said: said{cluster: a, loadBalancer: b, own: b, controlPlane: true, exists: true}, endpoint: b},
-		"exists, LoadBalancer differs":         {said: said{loadBalancer: a, own: b, exists: true}, differs: contract.ReasonEndpointDiffers, endpoint: b},
+		"exists, LoadBalancer differs":         {said: said{loadBalancer: a, own: b, exists: true}, differs: contract.ReasonEndpointMismatch, endpoint: b},
 		"exists, cleared endpoint is restored": {said: said{loadBalancer: a, exists: true}, push: true, endpoint: a},
 	} {
 		t.Run(name, func(t *testing.T) {

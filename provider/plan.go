@@ -81,7 +81,7 @@ func plan(s scene) planned {
 				status.Reason, status.Message = t.missing.Reason, t.missing.Message
 			}
 		case !t.Draining && known[t.Address], t.Draining && serving[t.Address]:
-			status.State, status.Reason = contract.StateWaiting, contract.ReasonAddressShared
+			status.State, status.Reason = contract.StateWaiting, contract.ReasonDuplicateAddress
 			status.Message = "Another target already uses this address. Remove one of them."
 			if t.Draining {
 				status.State = contract.StateRemoving
@@ -147,7 +147,7 @@ func (p *planned) others(s scene, outside map[string]MemberState, known map[stri
 			p.strangers = append(p.strangers, a)
 		}
 		if left[a] == a {
-			status.Reason = contract.ReasonNotATarget
+			status.Reason = contract.ReasonUnexpectedTarget
 			status.Message = "This target was added directly at the provider and is being removed. Add targets through a TargetGroup instead."
 		}
 		if status.State != contract.StateRemoved {
@@ -185,7 +185,7 @@ func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor
 		return status
 	}
 	p.again = true
-	status.Reason, status.Message = contract.ReasonSettling, "Waiting for the drain to take full effect and for open connections to close."
+	status.Reason, status.Message = contract.ReasonWaitingForDrain, "Waiting for the drain to take full effect and for open connections to close."
 	ended := now.Connections != nil && *now.Connections == 0 || drainFor > 0 && passed >= drainFor || now.Connections == nil && drainFor == 0
 	if there && !(settled && ended) {
 		p.want = append(p.want, m)

@@ -37,7 +37,7 @@ type Provider interface {
 	Ensure(ctx context.Context, wanted Wanted) (State, error)
 	// SetTargets replaces the targets of a load balancer. It need not wait for the change to take
 	// effect.
-	SetMembers(ctx context.Context, ref Ref, members []Member) error
+	SetTargets(ctx context.Context, ref Ref, members []Member) error
 	// Delete starts or continues the deletion. It is called until it returns ErrNotFound.
 	Delete(ctx context.Context, ref Ref) error
 }
@@ -96,7 +96,7 @@ type State struct {
 	Endpoint clusterv1.Endpoint `json:"endpoint,omitzero"`
 	// Pending explains why the load balancer cannot accept traffic yet. It is empty once it can.
 	Pending string        `json:"pending,omitempty"`
-	Members []MemberState `json:"members,omitempty"`
+	Members []MemberState `json:"targets,omitempty"`
 	// Drift has one sentence for each setting, other than targets, that changed since the last
 	// Ensure.
 	Drift []string `json:"drift,omitempty"`

@@ -207,7 +207,7 @@ func (p *pass) run(ctx context.Context) (urgency, error) {
 	case len(all) == 0:
 		return p.fail(contract.ReasonNoLoadBalancer, "No LoadBalancer in this namespace refers to this object. Reference it in a LoadBalancer's spec.infrastructureRef."), nil
 	case len(all) > 1:
-		return p.fail(contract.ReasonSeveralLoadBalancers, fmt.Sprintf("LoadBalancers %s and %s both refer to this object. Use a separate object for each.", all[0].Name, all[1].Name)), nil
+		return p.fail(contract.ReasonMultipleLoadBalancers, fmt.Sprintf("LoadBalancers %s and %s both refer to this object. Use a separate object for each.", all[0].Name, all[1].Name)), nil
 	}
 	p.describeTargets(l)
 	wanted, problem, err := p.wanted(ctx, l, cluster)
@@ -274,9 +274,9 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 	}
 	p.state, p.exists, p.absent = &state, true, false
 	if !found {
-		reason := contract.ReasonMade
+		reason := contract.ReasonCreated
 		if again {
-			reason = contract.ReasonMadeAgain
+			reason = contract.ReasonRecreated
 		}
 		p.event(corev1.EventTypeNormal, reason, "Ensure", "Created external load balancer %s.", state.ID)
 	}
@@ -312,15 +312,15 @@ func (p *pass) members(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, 
 	})
 	p.groups, p.planned = selected.groups, &pl
 	for _, a := range pl.strangers {
-		p.event(corev1.EventTypeWarning, contract.ReasonNotATarget, "RemoveMember", "Removing target %s, which was added directly at the provider. Add targets through a TargetGroup instead.", a)
+		p.event(corev1.EventTypeWarning, contract.ReasonUnexpectedTarget, "RemoveTarget", "Removing target %s, which was added directly at the provider. Add targets through a TargetGroup instead.", a)
 	}
 	text, err := json.Marshal(pl.want)
 	if err != nil {
 		return done, fmt.Errorf("encoding targets: %w", err)
 	}
 	if key := string(text); differ(pl.want, state.Members) || p.rec.members != key {
-		if _, err := call(ctx, p.calls, p.o, "SetMembers", func(ctx context.Context) (struct{}, error) {
-			return struct{}{}, p.Provider.SetMembers(ctx, ref, pl.want)
+		if _, err := call(ctx, p.calls, p.o, "SetTargets", func(ctx context.Context) (struct{}, error) {
+			return struct{}{}, p.Provider.SetTargets(ctx, ref, pl.want)
 		}); err != nil {
 			return p.failed(ctx, err), nil
 		}
@@ -341,7 +341,7 @@ func (p *pass) delete(ctx context.Context, cluster *unstructured.Unstructured) (
 	spec, _ := p.o.Contract()
 	made := p.o.GetAnnotations()[contract.MadeAnnotation]
 	if spec.ID != "" && made == "" {
-		p.event(corev1.EventTypeNormal, contract.ReasonKept, "Delete", "External load balancer %s was not deleted because it was adopted through spec.id.", spec.ID)
+		p.event(corev1.EventTypeNormal, contract.ReasonRetained, "Delete", "External load balancer %s was not deleted because it was adopted through spec.id.", spec.ID)
 		return done, p.letGo(ctx)
 	}
 	credentials, missing, err := p.credentials(ctx, p.o, cluster)

@@ -66,14 +66,14 @@ func (p *pass) failed(ctx context.Context, err error) urgency {
 	case ctx.Err() != nil: // The controller is shutting down.
 		return done
 	case errors.As(err, &s):
-		reason, advice, u = contract.ReasonProviderSilent, "waiting for the call to return", atRest
+		reason, advice, u = contract.ReasonProviderTimeout, "waiting for the call to return", atRest
 	case errors.Is(err, context.DeadlineExceeded):
-		reason = contract.ReasonProviderSilent
+		reason = contract.ReasonProviderTimeout
 	case errors.As(err, &x):
 		reason = contract.ReasonProviderPanicked
 		log.Error(err, "provider panicked", "stack", string(x.stack))
 	case IsTerminal(err):
-		reason, advice, u = contract.ReasonProviderRefused, "retrying after the next change or resync", atRest
+		reason, advice, u = contract.ReasonProviderRejected, "retrying after the next change or resync", atRest
 	}
 	p.problem = diag.Problemf(reason, "%s; %s.", err, advice)
 	log.Info("provider call failed", "reason", reason, "error", err.Error())

@@ -20,12 +20,12 @@ and TargetGroups for the Nodes. It copies addresses, conditions and events back 
 The agent handles these Services:
   - Type LoadBalancer with spec.loadBalancerClass PREFIX/CLASS, where PREFIX is --class-prefix and
     CLASS is a LoadBalancerClass in the hub.
-  - Type LoadBalancer without spec.loadBalancerClass, unless --default=false.
+  - Type LoadBalancer without spec.loadBalancerClass, unless --default-controller=false.
     The annotation fairlead.dev/class also selects a class.
   - Type NodePort with the annotation fairlead.dev/expose-nodeport set to "true" or PREFIX/CLASS.
   - Services of another load balancer controller with the annotation
     fairlead.dev/expose-loadbalancer set to "true" or PREFIX/CLASS. Traffic goes to that load
-    balancer instead of the Nodes. Use --default=false in such a cluster.
+    balancer instead of the Nodes. Use --default-controller=false in such a cluster.
 
 A Tenant is bound to the first cluster that connects. An agent in any other cluster makes no
 changes, stays unready, and reports the mismatch in its log and an event. If a Service disappears
@@ -46,7 +46,7 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.StringVar(&o.HubNamespace, "hub-namespace", "", "this cluster's namespace in the hub (default: the namespace in --hub-kubeconfig, or the Tenant's name)")
 	f.StringVar(&o.Tenant, "tenant", "", "name of this cluster's Tenant in the hub (default: the hub namespace)")
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
-	f.BoolVar(&o.Filter.Unclassed, "default", true, "also handle Services that have no spec.loadBalancerClass")
+	f.BoolVar(&o.Filter.Unclassed, "default-controller", true, "also handle Services that have no spec.loadBalancerClass")
 	f.BoolVar(&o.Filter.ExposeLoadBalancers, "expose-loadbalancers", false, "expose all Services of other load balancer controllers, except those annotated with fairlead.dev/expose-loadbalancer: \"false\"")
 	f.BoolVar(&o.Management, "management", false, "also sync LoadBalancers that target Machines, and drain Machines before deletion; for a Cluster API management cluster that is not the hub")
 	metricsFlags(c, &o.Metrics)

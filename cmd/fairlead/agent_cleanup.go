@@ -14,7 +14,7 @@ import (
 func newAgentLeaveCommand(log *app.LogOptions) *cobra.Command {
 	o, leave, management := app.AgentOptions{}, cli.LeaveOptions{Agent: true}, false
 	c := &cobra.Command{
-		Use:   "leave",
+		Use:   "cleanup",
 		Short: "Remove the agent's finalizers and status from all Services",
 		Long: `Remove the agent's finalizer, ownership marker, condition and addresses from all Services.
 
@@ -25,7 +25,7 @@ or change fields that other controllers wrote. Stop the agent first, or it rever
 With --management, first remove the agent's hooks, annotations and labels from all Cluster API
 Machines, then the finalizers from their LoadBalancers. This fails while an agent or manager is the
 leader in this cluster, unless you use --force. Paused Machines and Machines of paused Clusters are
-skipped unless you use --paused. If any Machine is skipped, no finalizers are removed.`,
+skipped unless you use --include-paused. If any Machine is skipped, no finalizers are removed.`,
 		Args: cobra.NoArgs,
 		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
@@ -41,10 +41,10 @@ skipped unless you use --paused. If any Machine is skipped, no finalizers are re
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
-	f.BoolVar(&o.Filter.Unclassed, "default", false, "also clean up terminating Services that have no spec.loadBalancerClass and no ownership marker; use only if no other controller handles such Services")
+	f.BoolVar(&o.Filter.Unclassed, "default-controller", false, "also clean up terminating Services that have no spec.loadBalancerClass and no ownership marker; use only if no other controller handles such Services")
 	f.BoolVar(&management, "management", false, "also clean up Machines and their LoadBalancers; use if the agent ran with --management")
 	f.BoolVar(&leave.Force, "force", false, "with --management, skip the check for a running agent or manager")
-	f.BoolVar(&leave.Paused, "paused", false, "with --management, also clean up Machines if they or their Cluster are paused or being moved")
+	f.BoolVar(&leave.Paused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or being moved")
 	return c
 }
 
@@ -63,7 +63,7 @@ func leaveMachines(ctx context.Context, o app.AgentOptions, leave cli.LeaveOptio
 		return err
 	}
 	l, err := hub.Leave(ctx, leave, func(m cli.LeaveLine) {
-		o.Logger.Info("processed Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "takes", m.Takes, "message", m.Message)
+		o.Logger.Info("processed Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "removedKeys", m.Takes, "message", m.Message)
 	})
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 func newPurgeCommand(log *app.LogOptions) *cobra.Command {
 	var dataplane string
 	c := &cobra.Command{
-		Use:   "purge",
+		Use:   "cleanup",
 		Short: "Remove a data plane's rules and addresses from this host",
 		Long: `Remove the rules and IP addresses that a data plane left on this host. The nftables data plane keeps
 forwarding after its proxy stops, and any data plane can leave addresses behind if it is killed.

@@ -14,7 +14,7 @@ import (
 func newLeaveCommand(log *app.LogOptions) *cobra.Command {
 	o := app.LeaveOptions{}
 	c := &cobra.Command{
-		Use:   "leave",
+		Use:   "decommission",
 		Short: "Drain the proxy on this host and permanently take it out of service",
 		Long: `Permanently take the proxy on this host out of service. Stopping the process is not enough: the hub
 expects a stopped proxy to return, and does not reallocate addresses that it may still serve.
@@ -29,8 +29,8 @@ after a successful exit, such as a systemd unit with Restart=always.
 
 If the hub is unreachable, the command changes nothing. Use --force to continue anyway, then fence
 or delete the Proxy in the hub.`,
-		Example: `  fairlead proxy leave --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead
-  fairlead proxy leave --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead --dataplane nftables --timeout 30s`,
+		Example: `  fairlead proxy decommission --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead
+  fairlead proxy decommission --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead --dataplane nftables --timeout 30s`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {

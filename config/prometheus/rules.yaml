@@ -4,50 +4,50 @@
 groups:
 - name: fairlead-hub
   rules:
-  - alert: FairleadNoManager
+  - alert: FairleadManagerNoLeader
     expr: absent(leader_election_master_status{job="fairlead-manager"} == 1)
     for: 5m
     annotations:
       summary: No Fairlead manager is the leader
       description: Existing load balancers keep working, but new ones get no address. Check the Pods and logs of the fairlead-manager Deployment.
-  - alert: FairleadAddressesRunOut
+  - alert: FairleadAddressPoolAlmostFull
     expr: sum by (pool) (fairlead_pool_addresses{state="free"}) / sum by (pool) (fairlead_pool_addresses) < 0.1
     for: 15m
     annotations:
       summary: AddressPool {{ $labels.pool }} has less than 10% of its addresses free
       description: Add ranges to the AddressPool. Run "fairlead status" to see usage by tenant.
-  - alert: FairleadWaiting
-    expr: sum by (reason) (fairlead_waiting_loadbalancers) > 0
+  - alert: FairleadAddressAllocationPending
+    expr: sum by (reason) (fairlead_pending_loadbalancers) > 0
     for: 15m
     annotations:
       summary: "{{ $value }} LoadBalancers are waiting for an address: {{ $labels.reason }}"
       description: Run "fairlead status" to list them and "fairlead explain" to find the cause.
   # Matches only problems in the hub or proxies. The dashboard shows those that tenants must fix, such
   # as NoTargets.
-  - alert: FairleadNotServed
-    expr: sum by (reason) (fairlead_loadbalancers{reason=~"Pending|NoProxies|WaitingForProxies|PartlyServed|NotServed|HubChanged|WaitingForService|ServiceRefused"}) > 0
+  - alert: FairleadLoadBalancerNotReady
+    expr: sum by (reason) (fairlead_loadbalancers{reason=~"Pending|NoProxies|WaitingForProxies|PartiallyServed|NotServed|HubChanged|WaitingForService|ServiceRejected"}) > 0
     for: 15m
     annotations:
       summary: "{{ $value }} LoadBalancers are not ready or not up to date: {{ $labels.reason }}"
       description: Run "fairlead status" to list them and any lagging proxies, and "fairlead explain" to find the cause.
-  - alert: FairleadMachineHeld
+  - alert: FairleadMachineDeletionBlocked
     # maxWait defaults to 10m. Longer waits can be intentional with a larger maxWait or onMaxWait set to
     # Block.
-    expr: max(fairlead_held_machine_oldest_seconds) > 1800
+    expr: max(fairlead_machine_deletion_longest_blocked_seconds) > 1800
     for: 5m
     annotations:
       summary: A LoadBalancer has blocked the deletion of a Machine for {{ $value | humanizeDuration }}
       description: This also blocks the rollout. Find the LoadBalancer in the Machine's loadbalancer.cluster.x-k8s.io/name annotation, then check its status.targets or run "fairlead explain loadbalancer".
-  - alert: FairleadTenantSilent
+  - alert: FairleadTenantHeartbeatMissing
     # Agents renew their Lease every minute. A Tenant whose agent never connected has no series.
-    expr: time() - max by (tenant) (fairlead_tenant_agent_heard_timestamp_seconds) > 300
+    expr: time() - max by (tenant) (fairlead_tenant_agent_heartbeat_timestamp_seconds) > 300
     for: 5m
     annotations:
       summary: The agent of tenant {{ $labels.tenant }} has sent no heartbeat for {{ $value | humanizeDuration }}
       description: Existing load balancers keep working, but changes in the cluster do not reach the hub. Check the agent's logs and its connection to the hub. If the cluster no longer exists, delete the Tenant.
 - name: fairlead-agent
   rules:
-  - alert: FairleadAgentSilent
+  - alert: FairleadAgentDisconnected
     # The Lease metric is absent if the agent is down or has not connected to the hub yet.
     expr: >-
       (time() - max by (namespace, job, tenant) (fairlead_agent_lease_renewed_timestamp_seconds) > 120)
@@ -56,14 +56,14 @@ groups:
     annotations:
       summary: "The agent{{ with $labels.tenant }} of tenant {{ . }}{{ end }} in namespace {{ $labels.namespace }} is disconnected from the hub"
       description: Existing load balancers keep working, but changes in this cluster do not reach the hub. Check the logs of the fairlead-agent Deployment and its connection to the hub.
-  - alert: FairleadAgentWritesFail
-    expr: sum by (cluster, what) (rate(fairlead_agent_writes_total{result="error"}[10m])) > 0.1
+  - alert: FairleadAgentWriteErrors
+    expr: sum by (cluster, resource) (rate(fairlead_agent_writes_total{result="error"}[10m])) > 0.1
     for: 15m
     annotations:
-      summary: The agent is failing to write {{ $labels.what }} to the {{ $labels.cluster }} cluster
+      summary: The agent is failing to write {{ $labels.resource }} to the {{ $labels.cluster }} cluster
       description: Check the agent's logs. After an upgrade, reapply config/rbac.
-  - alert: FairleadSlow
-    expr: histogram_quantile(0.99, sum by (tenant, le) (rate(fairlead_agent_propagation_seconds_bucket[15m]))) > 30
+  - alert: FairleadPropagationLatencyHigh
+    expr: histogram_quantile(0.99, sum by (tenant, le) (rate(fairlead_agent_propagation_duration_seconds_bucket[15m]))) > 30
     for: 15m
     annotations:
       summary: Changes from tenant {{ $labels.tenant }} take {{ $value | humanizeDuration }} to reach all proxies (p99)
@@ -76,25 +76,25 @@ groups:
     annotations:
       summary: Prometheus cannot scrape proxy {{ $labels.instance }}
       description: The proxy may still be serving traffic. Check the hub first, because with --metrics-secure all scrapes fail while the hub is unreachable. Then check the proxy's process, logs and host. Run "fairlead status" to see whether it is connected to the hub.
-  - alert: FairleadProxyTakesNoChange
+  - alert: FairleadProxyApplyErrors
     expr: increase(fairlead_proxy_applies_total{result="error"}[10m]) > 0
     for: 10m
     annotations:
       summary: Proxy {{ $labels.instance }} is failing to apply configuration changes
       description: The proxy keeps serving its previous configuration. Check its logs for the data plane error.
-  - alert: FairleadProxyCannotWriteFile
-    expr: increase(fairlead_proxy_file_failures_total[10m]) > 0
+  - alert: FairleadProxyCheckpointWriteErrors
+    expr: increase(fairlead_proxy_checkpoint_write_failures_total[10m]) > 0
     for: 10m
     annotations:
       summary: Proxy {{ $labels.instance }} cannot write its checkpoint
       description: The proxy cannot acknowledge changes, which blocks address releases. Free disk space, or fix the permissions of its state directory.
-  - alert: FairleadConnectionsRunOut
+  - alert: FairleadConntrackTableAlmostFull
     expr: fairlead_nftables_conntrack_entries / fairlead_nftables_conntrack_entries_max > 0.8
     for: 10m
     annotations:
       summary: The conntrack table of proxy {{ $labels.instance }} is more than 80% full
       description: The kernel drops new connections when the table is full. Raise net.netfilter.nf_conntrack_max.
-  - alert: FairleadNoFiles
+  - alert: FairleadProxyAcceptErrors
     expr: increase(fairlead_proxy_accept_errors_total[10m]) > 0
     for: 5m
     annotations:

@@ -10,7 +10,7 @@ metadata:
 spec:
   ranges: [192.0.2.224/28]
   # By default, only Tenants may use a pool.
-  use:
+  allowedConsumers:
     namespaceSelector:
       matchLabels: {kubernetes.io/metadata.name: default}
 ---

@@ -39,7 +39,7 @@ func main() {
 	flag.DurationVar(&o.delay, "apply-delay", 0, "simulated delay before target changes take effect")
 	flag.StringVar(&o.metrics, "metrics", "0", "`address` to serve metrics on, or 0 to disable metrics")
 	flag.StringVar(&o.serve, "serve", "", "serve the provider webhook API on this `address`, without authentication, instead of running the controller")
-	flag.StringVar(&o.control, "control", "", "loopback `address` of the fault injection API; GET shows the settings, and PUT replaces them, for example with {\"applyDelay\": \"5s\", \"faults\": {\"SetMembers\": \"halves\"}}")
+	flag.StringVar(&o.control, "control", "", "loopback `address` of the fault injection API; GET shows the settings, and PUT replaces them, for example with {\"applyDelay\": \"5s\", \"faults\": {\"SetTargets\": \"halves\"}}")
 	flag.StringVar(&o.webhook, "webhook", "", "`URL` of a provider webhook to use instead of the simulated cloud")
 	flag.Parse() // controller-runtime registers --kubeconfig.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

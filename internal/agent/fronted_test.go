@@ -209,7 +209,7 @@ func TestANameThatIsTakenLeavesTheCloudsAlone(t *testing.T) {
 	w.must(w.hub.api.Create(t.Context(), theirs))
 	w.create("web", fronted, func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }) // the cloud controller's finalizer
 	w.cloudSays("web", `[{"ip":"10.9.0.1"}]`)
-	w.says("web", service.ReasonNameTaken)
+	w.says("web", service.ReasonNameConflict)
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-loadbalancer":null}}}`)
 	w.serviceThat("web", "has no conditions", func(s *v1.Service) error {
 		if len(s.Status.Conditions) > 0 {
@@ -264,7 +264,7 @@ func TestABackendIsNobodyElses(t *testing.T) {
 	theirs := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.lbKey("web").Name}}
 	w.must(w.hub.api.Create(t.Context(), theirs))
 	w.create("web", fronted)
-	if note := w.says("web", service.ReasonNameTaken); !strings.Contains(note, theirs.Name) {
+	if note := w.says("web", service.ReasonNameConflict); !strings.Contains(note, theirs.Name) {
 		t.Errorf("unexpected event note %q", note)
 	}
 	w.must(w.hub.api.Delete(t.Context(), theirs))

@@ -64,7 +64,7 @@ func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 	w.health("1/2", sick("n1"))
 	w.health("0/2", sick("n1", "n2"))
 	w.checked(clusterv1.HealthCheckTCP, 0, 2)
-	if note := w.told(v1alpha1.ReasonCheckedByPort); !strings.Contains(note, "10256") {
+	if note := w.told(v1alpha1.ReasonTCPHealthCheckFallback); !strings.Contains(note, "10256") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	groups := 0

@@ -20,7 +20,7 @@ import (
 func (w *world) health(members, targets string) {
 	w.Helper()
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
-	w.must(w.hub.api.Status().Patch(w.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"status":{"members":"`+members+`","targets":`+targets+`}}`))))
+	w.must(w.hub.api.Status().Patch(w.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"status":{"targetSummary":"`+members+`","targets":`+targets+`}}`))))
 }
 
 // waitForClusterEvent waits for a cluster-wide event with the given reason and returns its note.
@@ -65,7 +65,7 @@ func TestSickNodesAreToldOnceForAllServices(t *testing.T) {
 	}
 	count := w.count()
 	w.health("0/1", `[{"name":"n1","uid":"x","state":"unhealthy","message":"connection refused","since":"2026-01-01T00:00:00Z"}]`)
-	if note := w.told(v1alpha1.ReasonMembersUnhealthy); !strings.Contains(note, "no Node passes its health check (n1: connection refused)") {
+	if note := w.told(v1alpha1.ReasonTargetsUnhealthy); !strings.Contains(note, "no Node passes its health check (n1: connection refused)") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	w.health("1/1", `[]`)

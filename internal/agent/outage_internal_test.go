@@ -109,7 +109,7 @@ func TestWhatAHubAnswersIsSaid(t *testing.T) {
 		})
 		end := time.Now().Add(10 * time.Minute)
 		serveUntil(t, r, func() bool { return time.Now().After(end) })
-		for _, word := range []string{syncer.ReasonHubRefuses, "failed calling webhook"} {
+		for _, word := range []string{syncer.ReasonRejectedByHub, "failed calling webhook"} {
 			if !strings.Contains(told.String(), word) {
 				t.Errorf("Service status does not contain %q; got patches %q", word, told)
 			}

@@ -65,7 +65,7 @@ func TestChangesMadeWhileTheHubIsAwayArrive(t *testing.T) {
 func TestChangesMadeWhileTheTenantIsAwayArrive(t *testing.T) {
 	w := newWorld(t)
 	w.manager.set(func(m *manager) {
-		m.refuse["web"] = refusal{clusterv1.ConditionAddressGranted, clusterv1.ReasonPoolExhausted, "wait"}
+		m.refuse["web"] = refusal{clusterv1.ConditionAddressAllocated, clusterv1.ReasonPoolExhausted, "wait"}
 	})
 	w.create("web")
 	w.says("web", clusterv1.ReasonPoolExhausted)

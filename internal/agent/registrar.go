@@ -144,7 +144,7 @@ func (c *Contact) refused(ctx context.Context, s seen) {
 	}
 	// The deterministic name prevents duplicate events across replicas and restarts.
 	sum := sha256.Sum256([]byte(s.bound + "/" + s.clusterUID + "/" + c.tenantName))
-	e := newEvent(c.instance, s.clusterUID, syncer.Event{Name: fmt.Sprintf("fairlead-agent.refused.%x", sum[:8]), Warning: true, Reason: v1alpha1.ReasonOtherCluster, Note: why})
+	e := newEvent(c.instance, s.clusterUID, syncer.Event{Name: fmt.Sprintf("fairlead-agent.refused.%x", sum[:8]), Warning: true, Reason: v1alpha1.ReasonClusterUIDMismatch, Note: why})
 	if err := c.tenant.Create(ctx, e); err != nil && !apierrors.IsAlreadyExists(err) {
 		c.log.Warn("failed to create event", "reason", e.Reason, "err", err)
 	}

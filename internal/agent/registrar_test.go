@@ -56,7 +56,7 @@ func TestNothingIsWrittenBeforeTheTenantIsThisClusters(t *testing.T) {
 	// The manager binds the Tenant to another cluster.
 	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = "another" })
 	w.lease(v1alpha1.AgentLease, saysRefused)
-	if note := w.told(v1alpha1.ReasonOtherCluster); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl annotate tenant") {
+	if note := w.told(v1alpha1.ReasonClusterUIDMismatch); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl annotate tenant") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	for _, x := range count.writes() {

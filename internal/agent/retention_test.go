@@ -43,7 +43,7 @@ func (w *world) held(name string) *clusterv1.LoadBalancer {
 // setRetainUntil overrides an object's retention deadline, as an administrator would.
 func (w *world) heldUntil(o client.Object, at time.Time) {
 	w.Helper()
-	p := `{"metadata":{"annotations":{"fairlead.dev/held-until":"` + at.UTC().Format(time.RFC3339) + `"}}}`
+	p := `{"metadata":{"annotations":{"fairlead.dev/retain-until":"` + at.UTC().Format(time.RFC3339) + `"}}}`
 	w.must(w.hub.api.Patch(w.Context(), o, client.RawPatch(types.MergePatchType, []byte(p))))
 }
 

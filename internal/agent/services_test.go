@@ -180,7 +180,7 @@ func TestAClassChangeReleasesAndServesAnew(t *testing.T) {
 func TestARefusalIsSaidOnce(t *testing.T) {
 	w := newWorld(t)
 	w.manager.set(func(m *manager) {
-		m.refuse["web"] = refusal{clusterv1.ConditionAddressGranted, clusterv1.ReasonPoolExhausted, "pool public has no free address: delete a LoadBalancer"}
+		m.refuse["web"] = refusal{clusterv1.ConditionAddressAllocated, clusterv1.ReasonPoolExhausted, "pool public has no free address: delete a LoadBalancer"}
 	})
 	s := w.create("web")
 	if note := w.says("web", clusterv1.ReasonPoolExhausted); !strings.Contains(note, "delete a LoadBalancer") {
@@ -232,7 +232,7 @@ func TestANameThatIsTakenInTheHubIsLeftAlone(t *testing.T) {
 	theirs.Namespace, theirs.Name = w.lbKey("web").Namespace, w.lbKey("web").Name
 	w.must(w.hub.api.Create(t.Context(), theirs))
 	w.create("web")
-	w.says("web", service.ReasonNameTaken)
+	w.says("web", service.ReasonNameConflict)
 	w.delete("web")
 	w.eventually("the Service to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, "web")

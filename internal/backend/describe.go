@@ -73,11 +73,11 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 	}
 	switch ok, reason, message := b.Allocated.OK, b.Allocated.Reason, b.Allocated.Message; {
 	case ok:
-		set(clusterv1.ConditionAddressGranted, yes, reason, message)
+		set(clusterv1.ConditionAddressAllocated, yes, reason, message)
 	case refused:
-		set(clusterv1.ConditionAddressGranted, no, clusterv1.ReasonPending, "no address is allocated until the configuration is accepted")
+		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated until the configuration is accepted")
 	default:
-		set(clusterv1.ConditionAddressGranted, no, reason, message)
+		set(clusterv1.ConditionAddressAllocated, no, reason, message)
 		fail(reason, message)
 	}
 	switch {
@@ -123,7 +123,7 @@ func degraded(f *Request, b Status) (reason, message string) {
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
 	case len(failed) > 0:
-		return clusterv1.ReasonPartlyServed, "some ports are not served: " + PortErrors(failed)
+		return clusterv1.ReasonPartiallyServed, "some ports are not served: " + PortErrors(failed)
 	case failure != nil:
 		return failure.Reason, failure.Message
 	case b.AddressProblem != nil:
@@ -176,7 +176,7 @@ func trafficFailure(f *Request, b Status) *diag.Problem {
 // targetSyncProblem returns the problem with the selected Machines or Nodes that the targetsync
 // controller reported in s, or the zero Problem if there is none.
 func membersAmiss(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
-	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsFollowed)
+	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsSynced)
 	switch {
 	case c == nil:
 		return diag.Problem{}

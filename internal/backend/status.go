@@ -117,7 +117,7 @@ func (s *ResourceState) Status(req *Request) Status {
 		}
 		return p
 	})
-	out.Allocated = Met(clusterv1.ReasonAddressGranted, JoinAddresses(s.Addresses)+s.From)
+	out.Allocated = Met(clusterv1.ReasonAddressAllocated, JoinAddresses(s.Addresses)+s.From)
 	switch {
 	case len(s.Addresses) == 0:
 		out.Allocated, out.Programmed = Unmet(s.Reason, s.Message), AwaitingAddress()

@@ -35,7 +35,7 @@ func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 // readinessStage counts the ready targets of a LoadBalancer that is backed by a Service in the hub.
 // That backend runs no health checks and relies on the readiness that agents report.
 func readyRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "members", State: OK}
+	r := Rung{Name: "targets", State: OK}
 	good, all := 0, 0
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		all += len(g.Spec.Targets)

@@ -17,7 +17,7 @@ import (
 // Check areas, in output order. Each area depends on the previous ones.
 const (
 	areaHub      = "hub"
-	areaKinds    = "kinds"
+	areaKinds    = "crds"
 	areaRoles    = "roles"
 	areaVersions = "versions"
 	areaManager  = "manager"
@@ -273,7 +273,7 @@ func (r *Report) agents(f *Facts) {
 			c.Since, c.Fix = &metav1.Time{Time: renewal.At}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
 		case renewal.Refused != "":
 			c.State, c.Message = Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.Refused
-			c.Fix = Fix(v1alpha1.ReasonOtherCluster)
+			c.Fix = Fix(v1alpha1.ReasonClusterUIDMismatch)
 		case seen:
 			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", short(max(f.Now.Sub(renewal.At), 0)))
 		}

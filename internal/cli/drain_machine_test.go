@@ -88,7 +88,7 @@ func TestDrainOfMachinesIsAnnotatedOnThem(t *testing.T) {
 	h := drainHub(t, served, group, groupOfMachines("apps", "m1"), ofClusterAPI("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil), machineNamed("m2", lifecycle.Active, nil))
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}
 	d, err := plan(t, h, one)
-	if err != nil || d.Refuse() || strings.Join(d.Groups, " ") != "clusters/api-members-0 clusters/apps-members-0" || len(d.Targets) != 2 {
+	if err != nil || d.Refuse() || strings.Join(d.Groups, " ") != "clusters/api-targets-0 clusters/apps-targets-0" || len(d.Targets) != 2 {
 		t.Fatalf("%+v, %v", d, err)
 	}
 	drained := func(want string) {
@@ -216,7 +216,7 @@ func TestDrainOfAMachineGoesOn(t *testing.T) {
 	h := drainHub(t, served, groupOfMachines("api", "m1"), machineNamed("m1", lifecycle.Disabled, nil))
 	ctx, cancel := context.WithTimeout(t.Context(), 3*lookAgain)
 	defer cancel()
-	_, err = h.DrainTargets(ctx, Targets{Namespace: "clusters", Group: "api-members-0", Target: "m1"}, false)
+	_, err = h.DrainTargets(ctx, Targets{Namespace: "clusters", Group: "api-targets-0", Target: "m1"}, false)
 	if _, is := annotationsOf(t, h, "m1")[clusterv1.DisabledAnnotation]; is || err == nil || !strings.Contains(err.Error(), "an earlier drain was undone") {
 		t.Errorf("annotated %v: %v", is, err)
 	}

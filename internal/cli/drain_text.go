@@ -17,7 +17,7 @@ func (d *Drain) WriteText(w io.Writer) error {
 		lbs = append(lbs, []string{l.Namespace, l.Name, l.Origin, fmt.Sprint(l.Before), fmt.Sprint(l.After), fmt.Sprintf("%d%%", l.MovesPercent), openFor(l.OpenFor)})
 	}
 	p.table("TARGET ADDRESS STATE OPEN", targets)
-	p.table("NAMESPACE LOADBALANCER SERVICE MEMBERS AFTER MOVES OPEN-FOR", lbs)
+	p.table("NAMESPACE LOADBALANCER SERVICE TARGETS AFTER SHIFTED DRAIN-TIMEOUT", lbs)
 	p.line("")
 	switch d.State {
 	case DrainPlanned:

@@ -36,7 +36,7 @@ func ExplainService(o *Objects, namespace string, key types.NamespacedName) Expl
 	l := madeFrom(o, namespace, key)
 	if l == nil {
 		e.Rungs = append(e.Rungs, noLoadBalancerRung(o, namespace, key))
-		e.Rungs = append(e.Rungs, unreached("class", "address", "programmed", "members")...)
+		e.Rungs = append(e.Rungs, unreached("class", "address", "programmed", "targets")...)
 	} else {
 		e.Rungs = append(e.Rungs, loadBalancerRungs(o, l)...)
 		e.happened(eventsOf(o, kindLoadBalancer, l))
@@ -200,11 +200,11 @@ func loadBalancerRungs(o *Objects, l *clusterv1.LoadBalancer) []Rung {
 	}
 	rungs = append(rungs, classRung(o, l))
 	if accepted.State.bad() {
-		return append(rungs, unreached("address", "programmed", "members")...)
+		return append(rungs, unreached("address", "programmed", "targets")...)
 	}
 	address := addressRung(o, l)
 	if rungs = append(rungs, address); address.State.bad() {
-		return append(rungs, unreached("programmed", "members")...)
+		return append(rungs, unreached("programmed", "targets")...)
 	}
 	rungs = append(append(rungs, programmedRung(o, l)), machinesRungs(l)...)
 	return append(rungs, withTrafficFailure(membersRung(o, l), l)...)
@@ -256,7 +256,7 @@ func managerEvidence(o *Objects) (Evidence, bool) {
 
 func addressRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r := Rung{Name: "address", State: OK}
-	c := condition(l.Status.Conditions, clusterv1.ConditionAddressGranted, l.Generation)
+	c := condition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
 	if c == nil {
 		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, "no address is allocated yet"
 		return r

@@ -39,7 +39,7 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	entry := o.entryAt(a)
 	if l := givenTo(o, a); entry == nil && l != nil {
 		by := o.describeBackend(l).Owner
-		e.Rungs = append(e.Rungs, Rung{Name: "given", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedRung(o, l))
+		e.Rungs = append(e.Rungs, Rung{Name: "assigned", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedRung(o, l))
 		e.conclude()
 		return e
 	}
@@ -122,7 +122,7 @@ func sameAddress(s string, a netip.Addr) bool {
 
 // ownerStage finds the LoadBalancer that has or requests a, for users who cannot list Addresses.
 func ownAddressRung(o *Objects, a netip.Addr) Rung {
-	r := Rung{Name: "own", State: Broken, Message: "no LoadBalancer that you can read has or requests this address"}
+	r := Rung{Name: "owner", State: Broken, Message: "no LoadBalancer that you can read has or requests this address"}
 	r.Fix = "List your LoadBalancers with: kubectl get lb"
 	for _, l := range o.LoadBalancers {
 		name := "LoadBalancer " + l.Namespace + "/" + l.Name
@@ -130,7 +130,7 @@ func ownAddressRung(o *Objects, a netip.Addr) Rung {
 			name += ", created for Service " + origin.String() + ","
 		}
 		if slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
-			r = Rung{Name: "own", State: OK, Message: name + " has this address"}
+			r = Rung{Name: "owner", State: OK, Message: name + " has this address"}
 			if c := condition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation); c == nil || c.Status != "True" {
 				r.State, r.Reason = Waiting, clusterv1.ReasonPending
 				if c != nil {
@@ -141,7 +141,7 @@ func ownAddressRung(o *Objects, a netip.Addr) Rung {
 		}
 		if wants(l, a) {
 			r.Message, r.Fix = name+" requests this address", ""
-			if c := condition(l.Status.Conditions, clusterv1.ConditionAddressGranted, l.Generation); c != nil {
+			if c := condition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation); c != nil {
 				r.Reason, r.Message, r.Since = c.Reason, r.Message+": "+c.Message, &c.LastTransitionTime
 			} else {
 				r.State, r.Reason = Waiting, clusterv1.ReasonPending
@@ -190,7 +190,7 @@ func poolRung(o *Objects, a netip.Addr) Rung {
 
 // allocationStage reports the allocation state of a. entry is nil if a has no Address object.
 func ledgerRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
-	r := Rung{Name: "ledger", State: Broken}
+	r := Rung{Name: "allocation", State: Broken}
 	if entry == nil || entry.Spec.Phase != v1alpha1.AddressGranted {
 		for _, v := range views(o, "") {
 			r.Evidence = append(r.Evidence, claims(v, a)...)
@@ -326,13 +326,13 @@ func claims(v *ack.Proxy, a netip.Addr) []Evidence {
 
 // requestsStage lists the LoadBalancers that are waiting for a. It returns false if there are none.
 func wantedRung(o *Objects, a netip.Addr) (Rung, bool) {
-	r := Rung{Name: "wanted", State: Warning}
+	r := Rung{Name: "requests", State: Warning}
 	for _, l := range o.LoadBalancers {
 		if !wants(l, a) || grantsOf(o, l)[a.String()] || l.DeletionTimestamp != nil {
 			continue
 		}
 		text, since := fmt.Sprintf("%s/%s requests this address", l.Namespace, l.Name), &l.CreationTimestamp
-		if c := condition(l.Status.Conditions, clusterv1.ConditionAddressGranted, l.Generation); c != nil && c.Status != "True" {
+		if c := condition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation); c != nil && c.Status != "True" {
 			r.Reason = cmp.Or(r.Reason, c.Reason)
 			text, since = text+": "+c.Reason+": "+c.Message, &c.LastTransitionTime
 		}

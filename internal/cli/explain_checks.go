@@ -59,13 +59,13 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 		switch {
 		case m == nil || m.State != stateUnhealthy:
 		case mayPass(g, m):
-			r.State, r.Reason, r.Since = Warning, v1alpha1.ReasonMembersUnhealthy, since
+			r.State, r.Reason, r.Since = Warning, v1alpha1.ReasonTargetsUnhealthy, since
 			r.Message = "health checks fail on at least one Service's port; no permission to read the results for other ports"
 			if m.Message != "" {
 				r.Evidence = []Evidence{{State: Warning, Text: m.Message}}
 			}
 		default:
-			r.State, r.Reason, r.Message, r.Since = Broken, v1alpha1.ReasonMembersUnhealthy, m.Message, since
+			r.State, r.Reason, r.Message, r.Since = Broken, v1alpha1.ReasonTargetsUnhealthy, m.Message, since
 		}
 		return r
 	}
@@ -104,13 +104,13 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	case len(unwell) == 0:
 		r.Message = fmt.Sprintf("healthy on %s", count(live, "live proxy"))
 	case len(at) > 0:
-		r.State, r.Reason = Warning, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = fmt.Sprintf("health checks fail only on the port of %s", diag.List(at, shownNames))
 	case len(unwell) < live:
-		r.State, r.Reason = Warning, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = fmt.Sprintf("unhealthy on %d of %d proxies; check the network between those proxies and the Node", len(unwell), live)
 	default:
-		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = fmt.Sprintf("unhealthy on all live proxies (%d)", live)
 		r.Fix = "Connect to the health check port from a proxy host. If the connection is refused, check that kube-proxy is running on the Node. If it times out, check the firewall and that the Node is up."
 	}

@@ -14,7 +14,7 @@ import (
 // machinesStages returns a stage for the Machines or Nodes that l targets, or nil for other target
 // kinds.
 func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
-	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionTargetsFollowed)
+	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionTargetsSynced)
 	if c == nil {
 		return nil
 	}

@@ -33,7 +33,7 @@ func mirroredRungs(l *clusterv1.LoadBalancer, hub *Elsewhere) []Rung {
 		out = append(out, hubRungs(hub, management.Key(l))...)
 	} else {
 		for _, r := range []struct{ name, kind string }{
-			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressGranted}, {"programmed", clusterv1.ConditionProgrammed},
+			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressAllocated}, {"programmed", clusterv1.ConditionProgrammed},
 		} {
 			out = append(out, told(l, r.name, r.kind, "reported by the hub", "the hub has not reported status for this generation yet"))
 		}

@@ -27,7 +27,7 @@ func TestALoadBalancerOfAManagementClusterIsExplained(t *testing.T) {
 		l := held("api", nil)
 		l.Generation = 4
 		says(l, clusterv1.ConditionMirrored, clusterv1.ReasonAsExpected, "Mirrored to LoadBalancer mgmt/x in the hub.", true)
-		for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed} {
+		for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed} {
 			says(l, kind, kind, "", true)
 		}
 		says(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonPublished, "", true)

@@ -21,7 +21,7 @@ func ExplainProxy(o *Objects, name string) Explanation {
 	if i < 0 {
 		e.Rungs = append(e.Rungs, Rung{Name: "registered", State: Broken, Message: "the hub has no Proxy " + name,
 			Fix: "List proxies with kubectl get proxies. If the proxy never registered, check its logs."})
-		e.Rungs = append(e.Rungs, unreached("process", "hub", "applied", "ports", "members", "releases")...)
+		e.Rungs = append(e.Rungs, unreached("process", "hub", "applied", "ports", "targets", "releases")...)
 		e.conclude()
 		return e
 	}
@@ -30,7 +30,7 @@ func ExplainProxy(o *Objects, name string) Explanation {
 	process := processRung(o, p, v)
 	e.Rungs = append(e.Rungs, registeredRung(o, p), process, hubRung(o, p))
 	if process.State.bad() {
-		e.Rungs = append(e.Rungs, unreached("applied", "ports", "members")...)
+		e.Rungs = append(e.Rungs, unreached("applied", "ports", "targets")...)
 	} else {
 		e.Rungs = append(e.Rungs, appliedRung(o, p, v), portsRung(v), membersSeenRung(o, v))
 	}
@@ -67,7 +67,7 @@ func processRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 	case p.Spec.Fenced != nil:
 		r.State, r.Reason = Broken, "Fenced"
 	case p.Status.Phase == v1alpha1.ProxyLeft:
-		r.State, r.Reason = Broken, "Left"
+		r.State, r.Reason = Broken, "Decommissioned"
 	case !v.Live:
 		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to unblock drains and address releases."
 	case state == Waiting:
@@ -172,7 +172,7 @@ func portsRung(v *ack.Proxy) Rung {
 // proxyTargetsStage lists the targets that a proxy reports as unhealthy, and flags those that no
 // other proxy reports.
 func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
-	r := Rung{Name: "members", State: OK, Message: "no unhealthy targets"}
+	r := Rung{Name: "targets", State: OK, Message: "no unhealthy targets"}
 	others := slices.DeleteFunc(views(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.Out || !x.Reported })
 	all, alone := map[memberID]bool{}, map[memberID]bool{}
 	for _, namespace := range sortedNamespaces(v.Reports) {
@@ -193,7 +193,7 @@ func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
 		}
 	}
 	if len(all) > 0 {
-		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonMembersUnhealthy, fmt.Sprintf("%d unhealthy, %d of them only on this proxy", len(all), len(alone))
+		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonTargetsUnhealthy, fmt.Sprintf("%d unhealthy, %d of them only on this proxy", len(all), len(alone))
 	}
 	r.Evidence = fewEvidence(r.Evidence)
 	return r

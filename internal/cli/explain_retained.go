@@ -15,7 +15,7 @@ import (
 // retainedStage warns if l or its targets are retained because their Service or Nodes disappeared
 // without an observed deletion. It returns false if nothing is retained.
 func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
-	r := Rung{Name: "held", State: Warning}
+	r := Rung{Name: "retained", State: Warning}
 	if until, ok := heldUntil(l); ok {
 		r.Reason = service.ReasonServicesMissing
 		r.Message = fmt.Sprintf("the Service disappeared unexpectedly; its load balancer is retained until %s. Recreate the Service, or set an earlier time in the annotation %s on LoadBalancer %s/%s",

@@ -26,7 +26,7 @@ func (o *Objects) mayJudge() bool {
 // targetsStage reports which targets of l receive connections, using the same translation as the
 // proxies.
 func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "members", State: Skipped}
+	r := Rung{Name: "targets", State: Skipped}
 	switch o.backendOf(l).Health {
 	case translate.HealthFromReadiness:
 		return readyRung(o, l)
@@ -74,18 +74,18 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	r.State, r.Message = OK, fmt.Sprintf("%d of %d receive connections, checked by %s", usable, len(judged), strings.Join(checks(s), ", "))
 	switch {
 	case usable == 0 && anyDraining(judged):
-		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets are unhealthy or draining"
 	case usable == 0 && failsOpen(s):
-		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets fail their health check, but still receive connections because of failOpen"
 	case usable == 0:
-		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets fail their health check"
 	case usable < len(judged):
 		r.State = Warning
 		if slices.ContainsFunc(judged, func(m judgedMember) bool { return m.state == Broken }) {
-			r.Reason = v1alpha1.ReasonMembersUnhealthy
+			r.Reason = v1alpha1.ReasonTargetsUnhealthy
 		}
 	}
 	r.Evidence = append(memberEvidence(judged), byPortEvidence(o, l)...)
@@ -100,9 +100,9 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 // groupStatusStage reports target health from TargetGroup status. It is the fallback for users with
 // limited permissions.
 func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "members", State: OK}
+	r := Rung{Name: "targets", State: OK}
 	if _, err := translate.Selector(l); err != nil {
-		return Rung{Name: "members", State: Skipped, Message: err.Error()}
+		return Rung{Name: "targets", State: Skipped, Message: err.Error()}
 	}
 	plain, all, unknown := 0, 0, 0
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
@@ -121,7 +121,7 @@ func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	case all == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
 	case plain == 0 && unknown == 0:
-		r.State, r.Reason = Broken, v1alpha1.ReasonMembersUnhealthy
+		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 	case plain == 0:
 		r.State, r.Message = Warning, fmt.Sprintf("%d of %d fail the health check of this or another Service; no permission to read per-Service results", unknown, all)
 	case plain < all:
@@ -144,7 +144,7 @@ func byPortEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	}
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		if by := g.CheckedByPort(); by != "" {
-			return []Evidence{{State: OK, Text: v1alpha1.ReasonCheckedByPort + ": " + by}}
+			return []Evidence{{State: OK, Text: v1alpha1.ReasonTCPHealthCheckFallback + ": " + by}}
 		}
 	}
 	return nil

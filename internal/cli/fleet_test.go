@@ -169,7 +169,7 @@ func testCheckWell(t *testing.T, s *site) {
 			t.Errorf("%+v", c)
 		}
 	}
-	for _, area := range []string{"hub", "kinds", "roles", "versions", "manager", "proxies", "agents", "nodes", "tenant"} {
+	for _, area := range []string{"hub", "crds", "roles", "versions", "manager", "proxies", "agents", "nodes", "tenant"} {
 		if areas[area] == 0 {
 			t.Errorf("no checks in area %s", area)
 		}

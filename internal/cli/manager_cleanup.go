@@ -111,7 +111,7 @@ func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (
 		out.State = LeavePlanned
 	case len(left) > 0:
 		out.State, out.Message = LeaveLeft, diag.List(left, shownNames)
-		out.Fix = "Fix any errors and run the command again. For paused Machines, unpause them or use --paused."
+		out.Fix = "Fix any errors and run the command again. For paused Machines, unpause them or use --include-paused."
 	default:
 		if err := h.lookAfter(ctx, kind, o, &out); err != nil || out.State != LeaveDone || !o.Agent {
 			return out, err

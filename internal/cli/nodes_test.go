@@ -44,7 +44,7 @@ func TestDrainOfNodes(t *testing.T) {
 	h := drainHub(t, nil, kube, group, groupOfNodes("green", "n1"), nodeNamed("n1", "blue/api=active,green/api=active"), nodeNamed("n2", "blue/api=active"))
 	one := Targets{Namespace: "blue", Group: group.Name, Target: "n1"}
 	d, err := plan(t, h, one)
-	if err != nil || d.Refuse() || strings.Join(d.Groups, " ") != "blue/api-members-0 green/api-members-0" || len(d.Targets) != 2 {
+	if err != nil || d.Refuse() || strings.Join(d.Groups, " ") != "blue/api-targets-0 green/api-targets-0" || len(d.Targets) != 2 {
 		t.Fatalf("%+v, %v", d, err)
 	}
 	if still, err := h.DrainTargets(t.Context(), one, false); still != "" || err != nil {

@@ -55,13 +55,13 @@ type Explanation struct {
 	Subject string `json:"subject"`
 	// Served is true if no stage is broken or waiting.
 	Served bool   `json:"served"`
-	Rungs  []Rung `json:"rungs"`
+	Rungs  []Rung `json:"stages"`
 	// Connections are the test connections of `explain service`.
 	Connections []Connection `json:"connections,omitempty"`
 	// Events holds the latest events of the Service and LoadBalancer, oldest first.
 	Events []EventLine `json:"events,omitempty"`
 	// EventsForbidden lists the objects whose events the user cannot read, as "Kind namespace/name".
-	EventsHidden []string `json:"eventsHidden,omitempty"`
+	EventsHidden []string `json:"eventsForbidden,omitempty"`
 	// Now is the hub's time when the objects were read.
 	Now time.Time `json:"now"`
 }
@@ -89,7 +89,7 @@ type EventLine struct {
 	Message string `json:"message"`
 	// Count is the number of occurrences.
 	Count int32       `json:"count"`
-	Last  metav1.Time `json:"last"`
+	Last  metav1.Time `json:"lastSeen"`
 }
 
 // Overview is the output of the status command.
@@ -105,7 +105,7 @@ type Overview struct {
 	Pools   []PoolLine         `json:"pools"`
 	Proxies []ProxyLine        `json:"proxies"`
 	// Forbidden lists the resources that the user cannot list.
-	Hidden []string `json:"hidden,omitempty"`
+	Hidden []string `json:"forbidden,omitempty"`
 }
 
 // Problem describes an object that needs attention.
@@ -135,7 +135,7 @@ type TenantLine struct {
 	Agent         string `json:"agent"`
 	LoadBalancers int    `json:"loadBalancers"`
 	Addresses     int    `json:"addresses"`
-	Members       string `json:"members"`
+	Members       string `json:"targets"`
 }
 
 // LoadBalancerLine summarizes a LoadBalancer for -o wide.
@@ -149,7 +149,7 @@ type LoadBalancerLine struct {
 type PoolLine struct {
 	Name      string `json:"name"`
 	Free      int64  `json:"free"`
-	Granted   int64  `json:"granted"`
+	Granted   int64  `json:"allocated"`
 	Releasing int64  `json:"releasing"`
 }
 
@@ -161,7 +161,7 @@ type ProxyLine struct {
 	Text      string `json:"text"`
 	Dataplane string `json:"dataplane"`
 	Frontends int32  `json:"frontends"`
-	Through   string `json:"through"`
+	Through   string `json:"appliedResourceVersion"`
 }
 
 // Report is the output of the check command.
@@ -205,7 +205,7 @@ const (
 	// CleanupRejected means that nothing was changed because a manager or agent is running.
 	LeaveRefused LeaveState = "Rejected"
 	// CleanupIncomplete means that some metadata remains.
-	LeaveLeft LeaveState = "Left"
+	LeaveLeft LeaveState = "Incomplete"
 	// CleanupDone means that all metadata was removed.
 	LeaveDone LeaveState = "Done"
 )
@@ -218,7 +218,7 @@ type LeaveLine struct {
 	Deleting bool       `json:"deleting"`
 	State    LeaveState `json:"state"`
 	// RemovedKeys lists the annotation and label keys to remove. Label keys have the prefix "label ".
-	Takes   []string `json:"takes"`
+	Takes   []string `json:"removedKeys"`
 	Message string   `json:"message,omitempty"`
 }
 
@@ -283,10 +283,10 @@ type DrainLine struct {
 	Before int `json:"before"`
 	After  int `json:"after"`
 	// ShiftedPercent is the share of new connections that move to other targets.
-	MovesPercent int `json:"movesPercent"`
+	MovesPercent int `json:"shiftedPercent"`
 	// DrainTimeout is how long connections may stay open. It is "0s" if unlimited and empty if
 	// unknown.
-	OpenFor string `json:"openFor,omitempty"`
+	OpenFor string `json:"drainTimeout,omitempty"`
 	// unknownReason is set if target health is unknown, which makes After unreliable.
 	doubt string
 }

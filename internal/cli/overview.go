@@ -118,7 +118,7 @@ func (v *Overview) loadBalancers(o *Objects) {
 			}
 			v.Totals.Degraded++
 			line.State, line.Reason = Warning, degraded.Reason
-			if degraded.Reason == clusterv1.ReasonNotServed || degraded.Reason == clusterv1.ReasonPartlyServed || clusterv1.IsTrafficFailure(degraded.Reason) {
+			if degraded.Reason == clusterv1.ReasonNotServed || degraded.Reason == clusterv1.ReasonPartiallyServed || clusterv1.IsTrafficFailure(degraded.Reason) {
 				line.State = Broken
 			}
 			v.addCondition(object, degraded, metav1.ConditionFalse, line.State)

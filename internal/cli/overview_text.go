@@ -51,9 +51,9 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	for _, x := range v.Proxies {
 		proxies = append(proxies, []string{x.Name, x.Pool, x.State.Sign() + " " + x.Text, x.Dataplane, fmt.Sprint(x.Frontends), x.Through})
 	}
-	p.table("TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES MEMBERS", tenants)
-	p.table("POOL FREE GRANTED RELEASING", pools)
-	p.table("PROXY POOL STATE DATAPLANE FRONTENDS THROUGH", proxies)
+	p.table("TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES TARGETS", tenants)
+	p.table("POOL FREE ALLOCATED RELEASING", pools)
+	p.table("PROXY POOL STATE DATAPLANE FRONTENDS APPLIED", proxies)
 	if width == Wide {
 		for _, x := range v.Lines {
 			lbs = append(lbs, []string{x.Namespace, x.Name, x.State.Sign(), x.Address, x.Class, x.Origin, x.Reason})

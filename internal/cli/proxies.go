@@ -85,7 +85,7 @@ func frozen(p *v1alpha1.Proxy) *metav1.Condition {
 
 func leaving(p *v1alpha1.Proxy) bool {
 	c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0)
-	return c != nil && c.Reason == "Leaving"
+	return c != nil && c.Reason == "Decommissioning"
 }
 
 // programmedStage reports the Programmed condition of l and its current state on each proxy.
@@ -103,11 +103,11 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	if r.State == OK {
 		r.Message = o.describeBackend(l).Programmed
 		if d := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == metav1.ConditionTrue &&
-			(d.Reason == clusterv1.ReasonPartlyServed || d.Reason == clusterv1.ReasonNotServed) {
+			(d.Reason == clusterv1.ReasonPartiallyServed || d.Reason == clusterv1.ReasonNotServed) {
 			r.State, r.Reason, r.Message, r.Since = Broken, d.Reason, d.Message, &d.LastTransitionTime
 		}
 	}
-	if r.State == Broken && (r.Reason == clusterv1.ReasonPartlyServed || r.Reason == clusterv1.ReasonNotServed) {
+	if r.State == Broken && (r.Reason == clusterv1.ReasonPartiallyServed || r.Reason == clusterv1.ReasonNotServed) {
 		r.Fix = portFix(l)
 	}
 	_, class := o.classOf(l)

@@ -12,7 +12,7 @@ import (
 
 // A decommissioning proxy and a starting proxy have the same phase but different descriptions.
 func TestAProxyThatLeaves(t *testing.T) {
-	for reason, says := range map[string]string{"Leaving": "decommissioning", "Starting": "starting"} {
+	for reason, says := range map[string]string{"Decommissioning": "decommissioning", "Starting": "starting"} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{

@@ -15,15 +15,15 @@ func reasonText(reason string) string {
 		return "The pool doesn't let tenants name addresses; leave the wish out."
 	case "AgentConnected":
 		return "The agent is at work."
-	case "AgentNeverSeen":
+	case "WaitingForAgent":
 		return "No agent has come yet; start one with the Tenant's kubeconfig."
-	case "AgentSilent":
+	case "AgentLeaseExpired":
 		return "The agent has not renewed its Lease; see to the agent. What it made is served on."
 	case "ApplyFailed":
 		return "The data plane takes no new Program, and what it had runs on; the message and the proxy's log say why."
 	case "BackendMissing":
 		return "The Service's own load balancer shows no address any more and nobody was seen to take it; see to the controller that gives it one. The last one is sent to for a day."
-	case "CheckedByPort":
+	case "TCPHealthCheckFallback":
 		return "No node has a kube-proxy whose health could be asked, so the nodePort of each TCP port is checked by a connection; nothing to do, unless kube-proxy should run there."
 	case "ClassNotAllowed":
 		return "The Tenant may not use the class; use one that it may, or ask the hub's operator."
@@ -33,27 +33,27 @@ func reasonText(reason string) string {
 		return "It is being deleted and no longer served; create it anew if that was a mistake."
 	case "DuplicateName":
 		return "Another process reports under the same name; give each its own."
-	case "EndpointDiffers":
+	case "EndpointMismatch":
 		return "What is there outside has another endpoint than spec.endpoint; say that one there, or have it made anew."
-	case "EndpointElsewhere":
+	case "EndpointAddressNotAssigned":
 		return "The Cluster and the LoadBalancer have one endpoint, an address that the LoadBalancer isn't served on; want it in spec.addresses, or see that something forwards from there."
 	case "FamilyNotInPool":
 		return "No address pool that the LoadBalancer may use has addresses of a family that it asks for, or no host of the pool is served on one; leave the family out, or have the hub's operator add a range of it, or a host."
 	case "Fenced":
 		return "Spec.fenced is set, so it serves nothing; take that out once the proxy may serve again."
-	case "FileFailed":
+	case "CheckpointWriteFailed":
 		return "The last-good file can't be written, so nothing new is reported, and nothing is given up; free space on its disk, or mend what the message names."
 	case "Forbidden":
 		return "The manager, or in a management cluster the agent, may not do what the message names; apply the file that it names."
-	case "ForeignMachines":
+	case "MachineClusterMismatch":
 		return "The selector selects Machines of another Cluster, which get no traffic; mend the selector, or spec.clusterName."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; accept them in its forward chain."
 	case "HolderMissing":
-		return "An Address is granted to a LoadBalancer that the hub doesn't have; it is kept for a day. Create the LoadBalancer again, or set the Address's annotation fairlead.dev/held-until to an earlier time."
+		return "An Address is granted to a LoadBalancer that the hub doesn't have; it is kept for a day. Create the LoadBalancer again, or set the Address's annotation fairlead.dev/retain-until to an earlier time."
 	case "HubChanged":
 		return "Proxies serve on what they had before the hub was restored or replaced, and nothing new is granted until all of that is in the ledger again; wait, or see to the proxies that the message names."
-	case "HubRefuses":
+	case "RejectedByHub":
 		return "The hub doesn't let the agent write; the message says why."
 	case "HubReplaced":
 		return "Another hub answers at the hub's address; the proxy serves on what it had. Point it back, or install in this hub what the message names."
@@ -65,21 +65,21 @@ func reasonText(reason string) string {
 		return "It is in use, so its deletion waits; the message names what holds it, and how to go on."
 	case "Invalid":
 		return "Mend the field that the message names."
-	case "Leaving":
+	case "Decommissioning":
 		return "It was asked to leave, serves nothing new, and waits for what is open; wait."
-	case "Left":
+	case "Decommissioned":
 		return "It has left; start it again, or delete this Proxy."
 	case "LoadBalancersMissing":
 		return "LoadBalancers of a management cluster are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day."
-	case "ManagedElsewhere":
+	case "ExternallyManaged":
 		return "Somebody else manages the load balancer; its address, and whether it serves, are his to say."
-	case "MembersUnhealthy":
+	case "TargetsUnhealthy":
 		return "Some serving targets fail their check; see to those that status.targets names, or mend the check."
-	case "NameTaken":
+	case "NameConflict":
 		return "Another object has the name that would be the LoadBalancer's in the hub; rename one of the two."
 	case "NamespaceNotAdmitted":
 		return "The namespace belongs to no Tenant and no pool names it."
-	case "NamespaceTaken":
+	case "NamespaceConflict":
 		return "The Tenant's namespace exists and is not its own; choose another, or label it fairlead.dev/tenant."
 	case "NoActiveTargets":
 		return "No target takes new connections; see to those of the TargetGroups that are selected."
@@ -96,7 +96,7 @@ func reasonText(reason string) string {
 	case "NoProxies":
 		return "No live proxy serves the class's proxy pool; start one."
 	case "NoReturnPath":
-		return "A proxy preserves client addresses and receives no replies; route replies through it, or set clientAddress to Hide."
+		return "A proxy preserves client addresses and receives no replies; route replies through it, or set sourceIP to Masquerade."
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
@@ -107,16 +107,16 @@ func reasonText(reason string) string {
 		return "No port is served, or none on hosts of an address family that is needed; status.ports or the message says why, and what to do."
 	case "NotSupported":
 		return "Nothing here honours that field or port; remove it, or choose a class that does."
-	case "OtherCluster":
+	case "ClusterUIDMismatch":
 		return "Another cluster's agent uses this Tenant's identity; give it a Tenant of its own."
-	case "PartlyServed":
+	case "PartiallyServed":
 		return "Some ports are not served; status.ports says which, why, and what to do."
 	case "Pending":
 		return "Wait; the message says for what."
 	case "PoolExhausted":
 		return "The pool has no free address; delete a LoadBalancer, or have the hub's operator extend the pool. It is granted as soon as one is free."
 	case "PoolNotAllowed":
-		return "The pool doesn't admit the namespace; the hub's operator mends spec.use."
+		return "The pool doesn't admit the namespace; the hub's operator mends spec.allowedConsumers."
 	case "PoolNotFound":
 		return "An address pool doesn't exist; the hub's operator creates it or mends the class."
 	case "PortInUse":
@@ -135,9 +135,9 @@ func reasonText(reason string) string {
 		return "The API server refuses the provider object that the class's template makes; mend the template."
 	case "ProviderObjectNotFound":
 		return "There is no object as spec.infrastructureRef names it in the LoadBalancer's namespace; create it there, or mend the reference."
-	case "ProviderObjectOwned":
+	case "ProviderObjectConflict":
 		return "The provider object is another's, or somebody made it; refer to one that is free, or rename one of the two."
-	case "ProxiesDisagree":
+	case "AddressClaimConflict":
 		return "Proxies serve one address for different LoadBalancers since the hub changed; fence the one that is wrong."
 	case "QuotaExceeded":
 		return "The Tenant holds as many as it may; delete one, or ask the hub's operator."
@@ -147,11 +147,11 @@ func reasonText(reason string) string {
 		return "Its address can't be released yet; the message names the proxy and the fix."
 	case "Restoring":
 		return "The pool grants nothing dynamically and frees nothing; set spec.restoring to false once all proxies and agents are in."
-	case "ServiceRefused":
+	case "ServiceRejected":
 		return "The hub's API server refuses the Service that its class asks for; mend what the message names, or use another class."
 	case "ServicesMissing":
 		return "Services are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day."
-	case "StandsStill":
+	case "ReconciliationPaused":
 		return "Targets are left as they are, for their Cluster is paused or moves, proxies serve on what they had, or none of their Machines or Nodes is there; wait, or see to what the message names. Of what is mirrored: a manager leads in the management cluster; take it away."
 	case "Starting":
 		return "Wait; nothing was applied yet."

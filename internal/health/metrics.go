@@ -15,7 +15,7 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		checks: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_proxy_checks_total",
+			Name: "fairlead_proxy_health_checks_total",
 			Help: "Health checks performed, by kind and result (ok, failed).",
 		}, []string{"kind", "result"}),
 		probes: prometheus.NewGauge(prometheus.GaugeOpts{
@@ -23,11 +23,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Help: "Distinct health probes (address, port and kind) currently configured.",
 		}),
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "fairlead_proxy_checks_waiting",
+			Name: "fairlead_proxy_health_checks_queued",
 			Help: "Health checks that are due but queued because of the concurrency limit.",
 		}, []string{"tenant"}),
 		late: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_proxy_checks_late_total",
+			Name: "fairlead_proxy_health_checks_delayed_total",
 			Help: "Health checks that the concurrency limit delayed by more than their interval.",
 		}, []string{"tenant"}),
 	}

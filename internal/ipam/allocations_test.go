@@ -366,7 +366,7 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
 		share := rapid.SampledFrom([]Share{ShareNone, ShareNamespace, ShareAny}).Draw(t, "share")
-		p := Pool{Name: "public", Created: time.Unix(1, 0), Share: share, PerTenant: rapid.IntRange(-1, 3).Draw(t, "perTenant"), Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/29"), mustRangeRapid("192.0.2.20-192.0.2.21")}}
+		p := Pool{Name: "public", Created: time.Unix(1, 0), Share: share, PerTenant: rapid.IntRange(-1, 3).Draw(t, "maxPerTenant"), Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/29"), mustRangeRapid("192.0.2.20-192.0.2.21")}}
 		l.SetPools([]Pool{p})
 		quota := Quota{rapid.IntRange(-1, 3).Draw(t, "lbs"), rapid.IntRange(-1, 3).Draw(t, "addresses"), rapid.IntRange(-1, 4).Draw(t, "ports")}
 		granted := map[Ref]netip.Addr{}
@@ -404,7 +404,7 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 					bound, was, is int
 				}{
 					{"loadBalancers", quota.LoadBalancers, usage.LoadBalancers, after.LoadBalancers}, {"addresses", quota.Addresses, usage.Addresses, after.Addresses},
-					{"ports", quota.Ports, usage.Ports, after.Ports}, {"perTenant", p.PerTenant, usage.PerPool["public"], after.PerPool["public"]},
+					{"ports", quota.Ports, usage.Ports, after.Ports}, {"maxPerTenant", p.PerTenant, usage.PerPool["public"], after.PerPool["public"]},
 				} {
 					if b.bound != Unbounded && b.is > b.bound && b.is > b.was {
 						t.Fatalf("%s of %s = %d, want at most %d", b.what, n.Namespace, b.is, b.bound)

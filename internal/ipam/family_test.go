@@ -186,7 +186,7 @@ func TestSharedAddressWaitsUntilProxiesHaveSettled(t *testing.T) {
 func TestDualStackKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
-		p := Pool{Name: "public", Share: ShareNamespace, PerTenant: rapid.IntRange(-1, 5).Draw(t, "perTenant"), Requestable: true,
+		p := Pool{Name: "public", Share: ShareNamespace, PerTenant: rapid.IntRange(-1, 5).Draw(t, "maxPerTenant"), Requestable: true,
 			Ranges: []Range{mustRangeRapid("192.0.2.0/30"), mustRangeRapid("fd00::/127")}}
 		l.SetPools([]Pool{p})
 		quota := Quota{rapid.IntRange(-1, 3).Draw(t, "lbs"), rapid.IntRange(-1, 5).Draw(t, "addresses"), rapid.IntRange(-1, 4).Draw(t, "ports")}

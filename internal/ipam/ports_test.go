@@ -358,9 +358,9 @@ func TestPortsAreBounded(t *testing.T) {
 		perTenant int
 		want      string
 	}{
-		"ports":     {Quota{Unbounded, Unbounded, 2}, Unbounded, "spec.quota.ports"},
-		"addresses": {Quota{Unbounded, 1, Unbounded}, Unbounded, "spec.quota.addresses"},
-		"perTenant": {NoQuota, 2, "holds 2 ports of pool public, and the limit is 2"},
+		"ports":        {Quota{Unbounded, Unbounded, 2}, Unbounded, "spec.quota.ports"},
+		"addresses":    {Quota{Unbounded, 1, Unbounded}, Unbounded, "spec.quota.addresses"},
+		"maxPerTenant": {NoQuota, 2, "holds 2 ports of pool public, and the limit is 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()

@@ -23,10 +23,10 @@ func TestWhatMovedIsBounded(t *testing.T) {
 		"loadBalancers":         {byAddress, Quota{3, Unbounded, Unbounded}, "The tenant has 3 loadbalancers (3 of them moved to another hub cluster) and needs 1 more, but its quota is 3"},
 		"addresses":             {byAddress, Quota{Unbounded, 3, Unbounded}, "The tenant has 3 addresses (3 of them moved to another hub cluster)"},
 		"ports":                 {byAddress, Quota{Unbounded, Unbounded, 3}, "The tenant has 3 ports (3 of them moved to another hub cluster)"},
-		"perTenant":             {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them moved to another hub cluster)"},
+		"maxPerTenant":          {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them moved to another hub cluster)"},
 		"loadBalancers by port": {ports, Quota{3, Unbounded, Unbounded}, "3 loadbalancers (3 of them moved"},
 		"ports by port":         {ports, Quota{Unbounded, Unbounded, 3}, "3 ports (3 of them moved"},
-		"perTenant by port":     {portsPerTenant, NoQuota, "holds 3 ports of pool public (3 of them moved"},
+		"maxPerTenant by port":  {portsPerTenant, NoQuota, "holds 3 ports of pool public (3 of them moved"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()

@@ -124,7 +124,7 @@ func (p *Pool) Admits(o Owner) bool {
 type Phase string
 
 const (
-	Granted   Phase = "Granted"
+	Granted   Phase = "Allocated"
 	Releasing Phase = "Releasing"
 	Moved     Phase = "Moved"
 )

@@ -42,11 +42,11 @@ func finalizers(ctx context.Context, c client.Client, o client.Object, change fu
 // SetDeletionBlocked sets the DeletionBlocked condition, or removes it if message is empty.
 func SayHeld(conditions *[]metav1.Condition, generation int64, message string) {
 	if message == "" {
-		meta.RemoveStatusCondition(conditions, v1alpha1.ConditionDeletionHeld)
+		meta.RemoveStatusCondition(conditions, v1alpha1.ConditionDeletionBlocked)
 		return
 	}
 	meta.SetStatusCondition(conditions, metav1.Condition{
-		Type: v1alpha1.ConditionDeletionHeld, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonInUse, Message: message, ObservedGeneration: generation,
+		Type: v1alpha1.ConditionDeletionBlocked, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonInUse, Message: message, ObservedGeneration: generation,
 	})
 }
 

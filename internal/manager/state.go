@@ -57,7 +57,7 @@ func newState(m *setup.Manager, o Options) *state {
 	})
 	s.addresses = address.New(address.Options{
 		Logger: s.logger("address"), Client: m.Client, Reader: m.GetAPIReader(),
-		Keeper: s.keeper, Fleet: s.fleet, Wake: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Hold"), Now: time.Now,
+		Keeper: s.keeper, Fleet: s.fleet, Wake: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Retain"), Now: time.Now,
 	})
 	s.services = service.New(service.Options{
 		Logger: o.Logger.With("part", "service"), Client: m.Client, Reader: m.GetAPIReader(), Now: time.Now,

@@ -111,7 +111,7 @@ func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
 	s.until("new connections are refused", func() bool { return s.answers() != nil })
 	s.until("the status shows Decommissioning", func() bool {
 		phase, reason := s.says()
-		return phase == v1alpha1.ProxyStarting && reason == report.ReasonLeaving
+		return phase == v1alpha1.ProxyStarting && reason == report.ReasonDecommissioning
 	})
 	s.hub.mu.Lock()
 	if through := s.hub.proxies["edge-1"].Status.AppliedResourceVersions; len(through) != 0 {
@@ -134,7 +134,7 @@ func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
 	if err := <-p.ended; err != nil {
 		t.Error(err)
 	}
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
+	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
 
 	// A decommissioned proxy can be started again.
 	again := s.start(nil)
@@ -151,7 +151,7 @@ func TestALeavingProxyCutsWhenItsTimeIsUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	isCut(t, held)
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
+	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
 }
 
 func TestALeavingProxyTakesItsElderAlong(t *testing.T) {
@@ -165,7 +165,7 @@ func TestALeavingProxyTakesItsElderAlong(t *testing.T) {
 	if err := s.leave(100*time.Millisecond, nil); err != nil {
 		t.Fatal(err)
 	}
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
+	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
 	if o := elder.o.Dataplane.(*builtin.Dataplane).Open(); !o.Empty() {
 		t.Errorf("old process has connections after decommissioning: %+v", o)
 	}
@@ -229,7 +229,7 @@ func TestAProxyThatDoesNotRunLeaves(t *testing.T) {
 		if err := s.leave(time.Second, nil); err != nil {
 			t.Fatal(err)
 		}
-		s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
+		s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
 		s.noFile()
 	}
 	s.hub.mu.Lock()
@@ -368,7 +368,7 @@ func TestNobodyLeavesByTheWordOfAnotherHub(t *testing.T) {
 				if err := s.leave(time.Second, nil); err != nil {
 					t.Fatal(err)
 				}
-				s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
+				s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
 			})
 		}
 	}
@@ -389,6 +389,6 @@ func TestAProxyLeavesTheHubThatTookTheFirstOnesPlace(t *testing.T) {
 	if err := s.leave(time.Second, nil); err != nil {
 		t.Fatal(err)
 	}
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonLeft)
+	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
 	s.noFile()
 }

@@ -71,7 +71,7 @@ func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 					w.isFrozen(reason)
 					w.wantAgainst("shop", "192.0.2.1 web TCP/80")
 					w.wantAgainst("lab", "192.0.2.2 api TCP/80")
-					if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "serving its last known configuration") {
+					if c := w.ready(); c.Reason != report.ReasonCheckpointWriteFailed || !strings.Contains(c.Message, "serving its last known configuration") {
 						t.Errorf("condition %+v", c)
 					}
 					if !w.renewed() {
@@ -211,7 +211,7 @@ func TestAProxyWithAFullDiskComesBackToItsFirstHub(t *testing.T) {
 		settle(time.Second)
 		w.list(f.all()...)
 		settle(15 * time.Second)
-		if st, c := w.status(), w.ready(); st.Seq <= seq || len(st.AppliedResourceVersions) != 0 || c.Reason != report.ReasonFileFailed || w.condition().Status == "True" || !w.renewed() {
+		if st, c := w.status(), w.ready(); st.Seq <= seq || len(st.AppliedResourceVersions) != 0 || c.Reason != report.ReasonCheckpointWriteFailed || w.condition().Status == "True" || !w.renewed() {
 			t.Errorf("status %+v, lease renewed: %v", st, w.renewed())
 		}
 		back()

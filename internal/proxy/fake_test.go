@@ -50,7 +50,7 @@ func (d *fakeDataplane) Check(s *lb.Snapshot) []lb.Problem {
 		if d.without {
 			out = append(out, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer, Port: f.ID.Port, Protocol: f.ID.Protocol},
-				Field:  "spec.proxy.clientAddress", Reason: "NotSupported", Message: "cannot preserve the source IP", Effect: lb.ServedWithout,
+				Field:  "spec.proxy.sourceIP", Reason: "NotSupported", Message: "cannot preserve the source IP", Effect: lb.ServedWithout,
 			})
 		}
 	}

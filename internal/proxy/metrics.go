@@ -30,18 +30,18 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		events: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_events_total",
-			Help: "Number of watch events from the hub, by resource and kind: set, same (no effect on the configuration), delete, list, bookmark.",
+			Help: "Number of watch events from the hub, by resource and kind: set, unchanged (no effect on the configuration), delete, list, bookmark.",
 		}, []string{"resource", "kind"}),
 		applies: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_applies_total",
 			Help: "Number of configuration updates sent to the data plane, by result: none, hot, reload, error.",
 		}, []string{"result"}),
 		applyTime: histogram("fairlead_proxy_apply_duration_seconds", "Time taken by the data plane to apply a configuration."),
-		buildTime: histogram("fairlead_proxy_build_duration_seconds", "Time taken to translate changed objects into a configuration."),
-		lagTime:   histogram("fairlead_proxy_event_to_applied_seconds", "Time from receiving a watch event until the data plane has applied it."),
+		buildTime: histogram("fairlead_proxy_translate_duration_seconds", "Time taken to translate changed objects into a configuration."),
+		lagTime:   histogram("fairlead_proxy_sync_duration_seconds", "Time from receiving a watch event until the data plane has applied it."),
 		size: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "fairlead_proxy_program_size",
-			Help: "Number of objects in the applied configuration, by kind: tenants, listeners, frontends, pools, groups, members, probes.",
+			Name: "fairlead_proxy_config_objects",
+			Help: "Number of objects in the applied configuration, by kind: tenants, listeners, frontends, pools, groups, targets, probes.",
 		}, []string{"kind"}),
 		reporter: report.NewMetrics(r, short),
 	}
@@ -76,7 +76,7 @@ func (m *Metrics) program(p *lb.Program) {
 		}
 	}
 	for kind, n := range map[string]int{
-		"tenants": len(p.Tenants), "listeners": len(p.Listeners), "frontends": frontends, "pools": pools, "groups": groups, "members": members,
+		"tenants": len(p.Tenants), "listeners": len(p.Listeners), "frontends": frontends, "pools": pools, "groups": groups, "targets": members,
 	} {
 		m.size.WithLabelValues(kind).Set(float64(n))
 	}

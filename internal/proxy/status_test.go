@@ -165,7 +165,7 @@ func TestAFileThatCannotBeWrittenIsSaid(t *testing.T) {
 		ready := func() metav1.Condition {
 			return *meta.FindStatusCondition(w.status().Conditions, v1alpha1.ConditionReady)
 		}
-		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "not a directory") || len(st.AppliedResourceVersions) != 0 {
+		if st, c := w.status(), ready(); c.Status != metav1.ConditionFalse || c.Reason != report.ReasonCheckpointWriteFailed || !strings.Contains(c.Message, "not a directory") || len(st.AppliedResourceVersions) != 0 {
 			t.Errorf("condition = %+v, applied versions = %+v; want CheckpointWriteFailed and no versions", c, st.AppliedResourceVersions)
 		}
 		before := w.statuses()
@@ -221,7 +221,7 @@ func TestAProcessThatStartsWithAFullDiskRuns(t *testing.T) {
 		defer func() { w.stop() }()
 		w.opened()
 		settle(initialSyncTimeout / 2)
-		if c := w.ready(); c.Reason != report.ReasonFileFailed || !strings.Contains(c.Message, "has not applied a configuration yet") {
+		if c := w.ready(); c.Reason != report.ReasonCheckpointWriteFailed || !strings.Contains(c.Message, "has not applied a configuration yet") {
 			t.Errorf("condition %+v", c)
 		}
 		w.list(f.all()...)

@@ -10,11 +10,11 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) *metrics {
 	m := &metrics{
 		lookups: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_proxy_lookups_total",
+			Name: "fairlead_proxy_dns_lookups_total",
 			Help: "DNS lookups of target names, by result (ok, failed).",
 		}, []string{"result"}),
 		names: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "fairlead_proxy_names",
+			Name: "fairlead_proxy_dns_names",
 			Help: "Target DNS names that the proxy resolves periodically.",
 		}),
 	}

@@ -109,7 +109,7 @@ func (f *findings) classProxy(class *v1alpha1.LoadBalancerClass) {
 	case p.Placement != "" && p.Placement != v1alpha1.PlacementEvery:
 		f.refuse("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet; use ActiveActive", p.Placement)
 	case p.ClientAddress != "" && p.ClientAddress != v1alpha1.ClientAddressKeep && p.ClientAddress != v1alpha1.ClientAddressHide:
-		f.without("spec.proxy.clientAddress", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.ClientAddress)
+		f.without("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.ClientAddress)
 	}
 }
 

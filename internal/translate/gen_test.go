@@ -47,7 +47,7 @@ func drawHealthCheck(t *rapid.T) *clusterv1.HealthCheck {
 		Port:     rapid.SampledFrom([]int32{0, 0, 10256, -1, 70000}).Draw(t, "check port"),
 		Path:     rapid.SampledFrom([]string{"", "/healthz", "x y\r\n"}).Draw(t, "path"),
 		Interval: drawDuration(t, "interval"),
-		Alive:    rapid.SliceOfN(rapid.SampledFrom([]int32{401, 403, 7}), 0, 2).Draw(t, "alive"),
+		Alive:    rapid.SliceOfN(rapid.SampledFrom([]int32{401, 403, 7}), 0, 2).Draw(t, "additionalStatusCodes"),
 	}
 }
 
@@ -119,7 +119,7 @@ func drawTargetGroup(t *rapid.T) *v1alpha1.TargetGroup {
 			Weight:   maybe(t, "weight", rapid.SampledFrom([]int32{0, 1, 5, -1})),
 			Ready:    maybe(t, "ready", rapid.Bool()),
 			State:    v1alpha1.TargetState(rapid.SampledFrom([]string{"", "Serving", "Serving", "Draining", "Draining", "Dancing"}).Draw(t, "state")),
-			DrainFor: drawDuration(t, "drainFor"),
+			DrainFor: drawDuration(t, "drainTimeout"),
 		})
 	}
 	for i := range g.Spec.Targets {
@@ -140,7 +140,7 @@ func drawAddress(t *rapid.T) *v1alpha1.Address {
 	a.Spec = v1alpha1.AddressSpec{
 		Address:   rapid.SampledFrom([]string{"192.0.2.1", "192.0.2.1", "192.0.2.2", "fd00::7", "fd00::7", "::ffff:192.0.2.1", "fe80::1%x", "no"}).Draw(t, "address"),
 		ProxyPool: rapid.SampledFrom([]string{"edge", "edge", "edge", "other"}).Draw(t, "pool"),
-		Phase:     rapid.SampledFrom([]v1alpha1.AddressPhase{"Granted", "Granted", "Granted", "Releasing"}).Draw(t, "phase"),
+		Phase:     rapid.SampledFrom([]v1alpha1.AddressPhase{"Allocated", "Allocated", "Allocated", "Releasing"}).Draw(t, "phase"),
 	}
 	for range rapid.IntRange(0, 4).Draw(t, "holders") {
 		m := drawMeta(t, []string{"a", "a", "b", "c"}, "lb", 3)
@@ -167,7 +167,7 @@ func drawClass(t *rapid.T) *v1alpha1.LoadBalancerClass {
 	}
 	if c.Spec.Proxy != nil {
 		c.Spec.Proxy.AssignAddresses = rapid.Bool().Draw(t, "assign")
-		c.Spec.Proxy.ClientAddress = rapid.SampledFrom([]v1alpha1.ClientAddress{"", "Keep", "Hide", "Forge"}).Draw(t, "client address")
+		c.Spec.Proxy.ClientAddress = rapid.SampledFrom([]v1alpha1.ClientAddress{"", "Preserve", "Masquerade", "Forge"}).Draw(t, "client address")
 	}
 	if rapid.Bool().Draw(t, "defaults?") {
 		c.Spec.Defaults = &v1alpha1.ClassDefaults{DrainTimeout: drawDuration(t, "drainTimeout"), HealthCheck: drawHealthCheck(t)}
@@ -294,7 +294,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
 				if s.Pools[f.Pool].KeepClient {
-					out = append(out, lb.Problem{Object: about(f), Field: "spec.proxy.clientAddress", Reason: clusterv1.ReasonNotSupported, Effect: lb.ServedWithout})
+					out = append(out, lb.Problem{Object: about(f), Field: "spec.proxy.sourceIP", Reason: clusterv1.ReasonNotSupported, Effect: lb.ServedWithout})
 				}
 			}
 			return out

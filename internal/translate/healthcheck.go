@@ -53,11 +53,11 @@ func badHealthCheck(c *clusterv1.HealthCheck) (field, fix string) {
 	case c.Timeout != nil && !within(c.Timeout, 10*time.Millisecond, time.Minute):
 		return ".timeout", "use 10ms to 1m"
 	case c.Healthy < 0 || c.Healthy > 100:
-		return ".healthy", "use 1 to 100"
+		return ".healthyThreshold", "use 1 to 100"
 	case c.Unhealthy < 0 || c.Unhealthy > 100:
-		return ".unhealthy", "use 1 to 100"
+		return ".unhealthyThreshold", "use 1 to 100"
 	case slices.ContainsFunc(c.Alive, func(s int32) bool { return s < 100 || s > 599 }):
-		return ".alive", "use 100 to 599"
+		return ".additionalStatusCodes", "use 100 to 599"
 	}
 	return "", ""
 }

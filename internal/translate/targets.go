@@ -225,7 +225,7 @@ func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
 		f.without(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of range, so 1 is used; use 0 to 256", *w, t.Name)
 	}
 	if d := t.DrainFor; d != nil {
-		f.bounded(targetField(i, "drainFor"), d, 0, maxDuration)
+		f.bounded(targetField(i, "drainTimeout"), d, 0, maxDuration)
 		if within(d, 0, maxDuration) {
 			m.DrainFor = d.Duration
 		}

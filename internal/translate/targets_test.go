@@ -54,7 +54,7 @@ func TestOneTarget(t *testing.T) {
 		"no UID":                           {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.UID = "" }, reason: clusterv1.ReasonInvalid},
 		"unknown state":                    {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.State = "Dancing" }, reason: clusterv1.ReasonInvalid},
 		"negative weight":                  {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { w := int32(-1); x.Weight = &w }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
-		"negative drainFor":                {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.DrainFor = duration(-1) }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
+		"negative drainTimeout":            {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.DrainFor = duration(-1) }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
 		"octet out of range":               {addresses: []string{"10.0.0.256"}, reason: clusterv1.ReasonInvalid},
 		"an address with a leading zero":   {addresses: []string{"010.0.0.1"}, reason: clusterv1.ReasonInvalid},
 		"empty address":                    {addresses: []string{""}, reason: clusterv1.ReasonInvalid},
@@ -96,7 +96,7 @@ func TestTargetGroupDrains(t *testing.T) {
 		"target is Draining":     func(g *v1alpha1.TargetGroup) { g.Spec.Targets[0].State = v1alpha1.TargetDraining },
 		"group is disabled":      func(g *v1alpha1.TargetGroup) { g.Annotations = map[string]string{clusterv1.DisabledAnnotation: ""} },
 		"group is being deleted": func(g *v1alpha1.TargetGroup) { g.DeletionTimestamp = &metav1.Time{} },
-		"with an unbounded drainFor": func(g *v1alpha1.TargetGroup) {
+		"with an unbounded drainTimeout": func(g *v1alpha1.TargetGroup) {
 			g.Spec.Targets[0].State, g.Spec.Targets[0].DrainFor = v1alpha1.TargetDraining, duration(0)
 		},
 	} {

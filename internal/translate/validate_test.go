@@ -101,10 +101,10 @@ func TestValidate(t *testing.T) {
 			no := false
 			s.FailOpen, s.HealthCheck = &no, &clusterv1.HealthCheck{Type: "HTTP", Port: 32000}
 		}, reason: clusterv1.ReasonNotSupported, field: "spec.healthCheck", costs: all},
-		"Service, idle":  {class: ofService, lb: func(s *spec) { s.IdleTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.idleTimeout", costs: none},
-		"Service, drain": {class: ofService, lb: func(s *spec) { s.DrainTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.drainTimeout", costs: none},
-		"Service, pools": {class: ofService, lb: func(s *spec) { s.AddressPools = []string{"public"} }, reason: clusterv1.ReasonNotSupported, field: "spec.addressPools", costs: none},
-		"placement One":  {class: func(c *lbc) *lbc { c.Spec.Proxy.Placement = "One"; return c }, reason: clusterv1.ReasonNotSupported, field: "spec.className", costs: all},
+		"Service, idle":           {class: ofService, lb: func(s *spec) { s.IdleTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.idleTimeout", costs: none},
+		"Service, drain":          {class: ofService, lb: func(s *spec) { s.DrainTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.drainTimeout", costs: none},
+		"Service, pools":          {class: ofService, lb: func(s *spec) { s.AddressPools = []string{"public"} }, reason: clusterv1.ReasonNotSupported, field: "spec.addressPools", costs: none},
+		"placement ActiveStandby": {class: func(c *lbc) *lbc { c.Spec.Proxy.Placement = "ActiveStandby"; return c }, reason: clusterv1.ReasonNotSupported, field: "spec.className", costs: all},
 		"infrastructureRef": {lb: func(s *spec) {
 			s.ClassName, s.Ports = "", nil
 			s.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: "infrastructure.cluster.x-k8s.io", Kind: "X", Name: "x"}
@@ -183,9 +183,9 @@ func TestValidate(t *testing.T) {
 		"check with zero interval":    {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Interval: duration(0)} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.interval", costs: none},
 		"check with negative timeout": {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Timeout: duration(-1)} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.timeout", costs: none},
 		"check with invalid port":     {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Port: 65536} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.port", costs: none},
-		"invalid healthy threshold":   {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Healthy: -2} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.healthy", costs: none},
-		"invalid unhealthy threshold": {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Unhealthy: 101} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.unhealthy", costs: none},
-		"invalid status codes":        {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "HTTP", Alive: []int32{0}} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.alive", costs: none},
+		"invalid healthy threshold":   {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Healthy: -2} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.healthyThreshold", costs: none},
+		"invalid unhealthy threshold": {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "TCP", Unhealthy: 101} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.unhealthyThreshold", costs: none},
+		"invalid status codes":        {lb: func(s *spec) { s.HealthCheck = &clusterv1.HealthCheck{Type: "HTTP", Alive: []int32{0}} }, reason: clusterv1.ReasonInvalid, field: "spec.healthCheck.additionalStatusCodes", costs: none},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, class := goodLoadBalancer(), goodClass()

@@ -31,16 +31,16 @@ const (
 	ReasonNoLoadBalancer = "NoLoadBalancer"
 	// ReasonMultipleLoadBalancers: several LoadBalancers refer to this object; use a separate object
 	// for each.
-	ReasonSeveralLoadBalancers = "SeveralLoadBalancers"
+	ReasonMultipleLoadBalancers = "MultipleLoadBalancers"
 	// ReasonEndpointNotPropagated: the Cluster's endpoint has not been copied to the LoadBalancer
 	// yet; wait, or set the LoadBalancer's spec.endpoint.
-	ReasonEndpointNotPushed = "EndpointNotPushed"
+	ReasonEndpointNotPropagated = "EndpointNotPropagated"
 	// ReasonEndpointConflict: the Cluster and its LoadBalancer have different endpoints; set both to
 	// the same value.
 	ReasonEndpointConflict = "EndpointConflict"
 	// ReasonEndpointMismatch: the LoadBalancer's spec.endpoint differs from that of the existing load
 	// balancer; revert it, or recreate the provider object.
-	ReasonEndpointDiffers = "EndpointDiffers"
+	ReasonEndpointMismatch = "EndpointMismatch"
 	// ReasonNotFound: the load balancer in spec.id does not exist; correct the ID, or remove it to
 	// create a new load balancer.
 	ReasonNotFound = "NotFound"
@@ -65,13 +65,13 @@ const (
 	// ReasonProviderError: a provider call failed and will be retried.
 	ReasonProviderError = "ProviderError"
 	// ReasonProviderRejected: the provider rejected the request; fix the cause given in the message.
-	ReasonProviderRefused = "ProviderRefused"
+	ReasonProviderRejected = "ProviderRejected"
 	// ReasonProviderPanicked: a provider call panicked and will be retried; report the bug with the
 	// provider's logs.
 	ReasonProviderPanicked = "ProviderPanicked"
 	// ReasonProviderTimeout: a provider call timed out; check the cloud or appliance API that the
 	// provider uses.
-	ReasonProviderSilent = "ProviderSilent"
+	ReasonProviderTimeout = "ProviderTimeout"
 	// ReasonNoTargetGroups: no TargetGroup is selected, so targets are left unchanged; correct the
 	// selector, or create a TargetGroup.
 	ReasonNoTargetGroups = "NoTargetGroups"
@@ -79,7 +79,7 @@ const (
 	ReasonNoActiveTargets = "NoActiveTargets"
 	// ReasonUnexpectedTarget: a target was added directly at the provider and is being removed; add
 	// targets through a TargetGroup instead.
-	ReasonNotATarget = "NotATarget"
+	ReasonUnexpectedTarget = "UnexpectedTarget"
 	// ReasonNoAddress: the target has no usable address; wait for one to be assigned, or add one.
 	ReasonNoAddress = "NoAddress"
 	// ReasonTargetNotAllowed: the target's address is outside the Tenant's spec.targetCIDRs; ask the
@@ -89,10 +89,10 @@ const (
 	// hub operator to raise spec.quota.targets.
 	ReasonQuotaExceeded = "QuotaExceeded"
 	// ReasonDuplicateAddress: another target already uses the same address; remove one of them.
-	ReasonAddressShared = "AddressShared"
+	ReasonDuplicateAddress = "DuplicateAddress"
 	// ReasonWaitingForDrain: the target is draining; wait for the drain to take full effect and for
 	// open connections to close.
-	ReasonSettling = "Settling"
+	ReasonWaitingForDrain = "WaitingForDrain"
 	// ReasonNotResolvable: the provider cannot resolve the endpoint's host; create a DNS record for
 	// it.
 	ReasonNotResolvable = "NotResolvable"
@@ -100,10 +100,10 @@ const (
 	ReasonDeleting = "Deleting"
 	// ReasonRetained: the external load balancer was not deleted because it was adopted; delete it
 	// manually if it is no longer needed.
-	ReasonKept = "Kept"
+	ReasonRetained = "Retained"
 	// ReasonCreated, ReasonRecreated and ReasonDeleted are used in informational events.
-	ReasonMade      = "Made"
-	ReasonMadeAgain = "MadeAgain"
+	ReasonCreated   = "Created"
+	ReasonRecreated = "Recreated"
 	ReasonDeleted   = "Deleted"
 )
 
@@ -130,10 +130,10 @@ const (
 
 const (
 	// Finalizer blocks the deletion of a provider object until its external load balancer is deleted.
-	Finalizer = "provider.fairlead.dev/outside"
+	Finalizer = "provider.fairlead.dev/external-resources"
 	// CreatedIDAnnotation holds the ID of the load balancer that the controller created. If it is
 	// absent, the load balancer in spec.id was adopted.
-	MadeAnnotation = "provider.fairlead.dev/made"
+	MadeAnnotation = "provider.fairlead.dev/created-id"
 	// CredentialsAnnotation holds, as JSON, the credential reference last inherited from the
 	// InfraCluster. It lets the controller manage and delete the load balancer in the same account
 	// after the InfraCluster is deleted.

@@ -17,10 +17,10 @@ func TestExternalProvider(t *testing.T) {
 	if url == "" {
 		t.Fatal("set FAIRLEAD_PROVIDER_URL to the URL of the provider")
 	}
-	at := place{members: strings.Split(os.Getenv("FAIRLEAD_PROVIDER_MEMBERS"), ",")}
+	at := place{members: strings.Split(os.Getenv("FAIRLEAD_PROVIDER_TARGETS"), ",")}
 	port, err := strconv.ParseUint(os.Getenv("FAIRLEAD_PROVIDER_PORT"), 10, 16)
 	if err != nil || port == 0 || len(at.members) < 3 {
-		t.Fatalf("FAIRLEAD_PROVIDER_MEMBERS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three comma-separated addresses and a port on which they accept connections", at.members, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
+		t.Fatalf("FAIRLEAD_PROVIDER_TARGETS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three comma-separated addresses and a port on which they accept connections", at.members, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
 	}
 	at.port = int32(port)
 	if at.first, err = netip.ParseAddrPort(os.Getenv("FAIRLEAD_PROVIDER_ENDPOINT")); err != nil {

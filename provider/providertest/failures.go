@@ -43,7 +43,7 @@ func refused(p *play) {
 		}
 		return nil
 	})
-	p.waitFor(o, "Ready=False/ProviderRefused", "Degraded=True/ProviderRefused")
+	p.waitFor(o, "Ready=False/ProviderRejected", "Degraded=True/ProviderRejected")
 	p.made("meanwhile", p.Members[0])
 	// Allow a few calls for object changes, plus one per resync.
 	n, most := p.faults.count(string(o.GetUID()), "Ensure"), 5+int(time.Since(start)/p.Options.Resync)
@@ -66,7 +66,7 @@ func unchanged(p *play) {
 	change(p, l, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: l.Spec.Ports[0].Port + 1, TargetPort: p.TargetPort, Protocol: clusterv1.ProtocolTCP})
 	})
-	p.waitFor(o, "LBExists=True", "LBMatchesConfig=False/ProviderRefused", "Degraded=True/ProviderRefused", "Ready=True")
+	p.waitFor(o, "LBExists=True", "LBMatchesConfig=False/ProviderRejected", "Degraded=True/ProviderRejected", "Ready=True")
 	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
 	p.state(o, "m1", contract.StateRemoved)
 	if n, most := p.faults.count(string(o.GetUID()), "Ensure")-before, 3+int(time.Since(start)/p.Options.Resync); n > most {
@@ -97,7 +97,7 @@ func silent(p *play) {
 		<-free // Ignore the context on purpose.
 		return nil
 	})
-	p.waitFor(o, "Ready=False/ProviderSilent", "LBExists=Unknown/ProviderSilent")
+	p.waitFor(o, "Ready=False/ProviderTimeout", "LBExists=Unknown/ProviderTimeout")
 	p.made("meanwhile", p.Members[0])
 	if n := p.faults.count(string(o.GetUID()), "Describe"); n != 1 {
 		p.t.Errorf("got %d concurrent Describe calls for one object, want 1", n)

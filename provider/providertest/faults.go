@@ -108,11 +108,11 @@ func (f *faulty) Ensure(ctx context.Context, w provider.Wanted) (provider.State,
 	return s, err
 }
 
-func (f *faulty) SetMembers(ctx context.Context, ref provider.Ref, members []provider.Member) error {
-	if err := f.before(ctx, ref.Owner, "SetMembers"); err != nil {
+func (f *faulty) SetTargets(ctx context.Context, ref provider.Ref, members []provider.Member) error {
+	if err := f.before(ctx, ref.Owner, "SetTargets"); err != nil {
 		return err
 	}
-	return f.Provider.SetMembers(ctx, ref, members)
+	return f.Provider.SetTargets(ctx, ref, members)
 }
 
 func (f *faulty) Delete(ctx context.Context, ref provider.Ref) error {

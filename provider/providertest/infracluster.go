@@ -115,11 +115,11 @@ func hidden(p *play, o provider.Object, g *v1alpha1.TargetGroup) {
 	}
 	p.waitFor(o, "Degraded=True/CredentialsNotFound", "Ready=True", "LBExists=True")
 	p.says(o, contract.ConditionDegraded, `cannot get resource "standinclusters"`)
-	before := p.faults.count(string(o.GetUID()), "SetMembers")
+	before := p.faults.count(string(o.GetUID()), "SetTargets")
 	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
 	looked(p, o)
 	p.outside(o, p.Members[0]+":Active", p.Members[1]+":Active")
-	if n := p.faults.count(string(o.GetUID()), "SetMembers"); n != before {
+	if n := p.faults.count(string(o.GetUID()), "SetTargets"); n != before {
 		p.t.Errorf("got %d SetTargets calls while the credentials were unknown, want 0", n-before)
 	}
 	if err := p.mayReadFamily(p.t.Context(), true); err != nil {

@@ -52,11 +52,11 @@ func gated(p *play) {
 	p.create(newCluster(p.namespace, "gated").with(map[string]any{
 		"controlPlaneEndpoint": map[string]any{"host": e.Host, "port": int64(e.Port)},
 	}), l)
-	p.waitFor(o, "Ready=False/EndpointNotPushed")
+	p.waitFor(o, "Ready=False/EndpointNotPropagated")
 	other := clusterv1.Endpoint{Host: e.Host, Port: e.Port + 1}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &other })
 	p.waitFor(o, "Ready=False/EndpointConflict")
-	if n := p.faults.count(string(o.GetUID()), "Ensure") + p.faults.count(string(o.GetUID()), "SetMembers"); n != 0 {
+	if n := p.faults.count(string(o.GetUID()), "Ensure") + p.faults.count(string(o.GetUID()), "SetTargets"); n != 0 {
 		p.t.Fatalf("got %d mutating provider calls before the endpoint propagated, want 0", n)
 	}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &e })
@@ -81,7 +81,7 @@ func precedence(p *play) {
 		p.t.Fatalf("spec.endpoint = %v, want the LoadBalancer's endpoint %v", got, theirs)
 	}
 	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &later })
-	p.waitFor(o, "Ready=True", "LBMatchesConfig=False/EndpointDiffers", "Degraded=True/EndpointDiffers")
+	p.waitFor(o, "Ready=True", "LBMatchesConfig=False/EndpointMismatch", "Degraded=True/EndpointMismatch")
 	if got := *contractOf(o).Endpoint; got != theirs {
 		p.t.Errorf("spec.endpoint = %v, want the original endpoint %v", got, theirs)
 	}
@@ -140,10 +140,10 @@ func unselected(p *play) {
 func byHand(p *play) {
 	o, _, _ := p.made("by-hand", p.Members[0])
 	stranger := provider.Member{Name: "unexpected", Address: p.Members[1], Weight: 1}
-	if err := p.faults.Provider.SetMembers(p.t.Context(), ref(o), []provider.Member{{Name: "m0", Address: p.Members[0], Weight: 1}, stranger}); err != nil {
+	if err := p.faults.Provider.SetTargets(p.t.Context(), ref(o), []provider.Member{{Name: "m0", Address: p.Members[0], Weight: 1}, stranger}); err != nil {
 		p.t.Fatal(err)
 	}
-	p.event(o, contract.ReasonNotATarget)
+	p.event(o, contract.ReasonUnexpectedTarget)
 	p.outside(o, p.Members[0]+":Active")
 	p.state(o, stranger.Address, "")
 	p.state(o, "m0", contract.StateActive)
@@ -232,7 +232,7 @@ func vanished(p *play) {
 		}
 		return nil
 	})
-	p.event(o, contract.ReasonMadeAgain)
+	p.event(o, contract.ReasonRecreated)
 	p.outside(o, p.Members[0]+":Active")
 	p.waitFor(o, "Ready=True")
 	if got := *contractOf(o).Endpoint; got != was {

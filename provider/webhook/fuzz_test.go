@@ -33,7 +33,7 @@ func (a asked) Ensure(_ context.Context, w provider.Wanted) (provider.State, err
 	return provider.State{ID: "x"}, nil
 }
 
-func (a asked) SetMembers(_ context.Context, ref provider.Ref, _ []provider.Member) error {
+func (a asked) SetTargets(_ context.Context, ref provider.Ref, _ []provider.Member) error {
 	a.of(ref)
 	return provider.Terminal("no")
 }
@@ -43,15 +43,15 @@ func (a asked) Delete(_ context.Context, ref provider.Ref) error {
 	return nil
 }
 
-var calls = []string{"describe", "ensure", "members", "delete"}
+var calls = []string{"describe", "ensure", "targets", "delete"}
 
 // For any request, the handler must send a well-formed response and must not call the provider
 // without an owner.
 func FuzzRequest(f *testing.F) {
 	for _, text := range []string{
-		`{"owner":"o","spec":{"maxConnections":7},"wanted":{"name":"x","ports":[{"port":1}]},"members":[{"name":"a","address":"::1"}]}`,
-		`{"owner":"o","id":"x"}`, `{"owner":""}`, `{"owner":"o","spec":7}`, `{"owner":"o","wanted":null}`, `{"owner":"o","spec":{"maxConnections":"7"}}`,
-		`{"owner":"o","wanted":{"ref":{"owner":""}}}`, `null`, `[]`, ``, `{"owner":"o"} and more`,
+		`{"owner":"o","spec":{"maxConnections":7},"desired":{"name":"x","ports":[{"port":1}]},"targets":[{"name":"a","address":"::1"}]}`,
+		`{"owner":"o","id":"x"}`, `{"owner":""}`, `{"owner":"o","spec":7}`, `{"owner":"o","desired":null}`, `{"owner":"o","spec":{"maxConnections":"7"}}`,
+		`{"owner":"o","desired":{"ref":{"owner":""}}}`, `null`, `[]`, ``, `{"owner":"o"} and more`,
 	} {
 		for n := range calls {
 			f.Add(uint8(n), []byte(text))
@@ -76,7 +76,7 @@ func FuzzRequest(f *testing.F) {
 // For any response, the client must return either a state or a descriptive error.
 func FuzzAnswer(f *testing.F) {
 	for _, text := range []string{
-		`{"state":{"id":"x","ready":true,"members":[{"name":"a","health":"Healthy"}]}}`, `{}`, `{"state":null}`, `{"error":{"kind":"NotFound","message":"gone"}}`, `{"error":{}}`, `null`, ``, `{"state":{"id":7}}`,
+		`{"state":{"id":"x","ready":true,"targets":[{"name":"a","health":"Healthy"}]}}`, `{}`, `{"state":null}`, `{"error":{"kind":"NotFound","message":"gone"}}`, `{"error":{}}`, `null`, ``, `{"state":{"id":7}}`,
 	} {
 		for _, status := range []uint16{200, 404, 422, 500, 204} {
 			f.Add(status, []byte(text))
@@ -99,7 +99,7 @@ func FuzzAnswer(f *testing.F) {
 		answers.status, answers.text = 200+int(status)%400, text
 		ref := provider.Ref{Owner: "o"}
 		for call, err := range map[string]error{
-			"members": c.SetMembers(t.Context(), ref, nil), "delete": c.Delete(t.Context(), ref),
+			"targets": c.SetTargets(t.Context(), ref, nil), "delete": c.Delete(t.Context(), ref),
 			"describe": second(c.Describe(t.Context(), ref)), "ensure": second(c.Ensure(t.Context(), provider.Wanted{Ref: ref})),
 		} {
 			if err == nil && answers.status != http.StatusOK {

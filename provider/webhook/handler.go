@@ -18,7 +18,7 @@ func Handler(p provider.Provider, newObject func() provider.Object) http.Handler
 	h := &handler{p, newObject}
 	mux := http.NewServeMux()
 	for name, f := range map[string]func(context.Context, provider.Ref, request) (answer, error){
-		"describe": h.describe, "ensure": h.ensure, "members": h.members, "delete": h.delete,
+		"describe": h.describe, "ensure": h.ensure, "targets": h.members, "delete": h.delete,
 	} {
 		mux.HandleFunc("POST /"+name, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, f) })
 	}
@@ -46,7 +46,7 @@ func (h *handler) ensure(ctx context.Context, ref provider.Ref, r request) (answ
 }
 
 func (h *handler) members(ctx context.Context, ref provider.Ref, r request) (answer, error) {
-	return answer{}, h.SetMembers(ctx, ref, r.Members)
+	return answer{}, h.SetTargets(ctx, ref, r.Members)
 }
 
 func (h *handler) delete(ctx context.Context, ref provider.Ref, _ request) (answer, error) {

@@ -19,7 +19,7 @@ const maxBody = 8 << 20
 // Values of error.kind in a response.
 const (
 	kindNotFound = "NotFound"
-	kindRefused  = "Refused"
+	kindRefused  = "Rejected"
 	kindFailed   = "Failed"
 )
 
@@ -27,8 +27,8 @@ type request struct {
 	ID      string            `json:"id,omitempty"`
 	Owner   string            `json:"owner"`
 	Spec    json.RawMessage   `json:"spec,omitempty"`
-	Wanted  *provider.Wanted  `json:"wanted,omitempty"`
-	Members []provider.Member `json:"members,omitempty"`
+	Wanted  *provider.Wanted  `json:"desired,omitempty"`
+	Members []provider.Member `json:"targets,omitempty"`
 }
 
 type answer struct {
@@ -88,8 +88,8 @@ func (c *Client) Ensure(ctx context.Context, w provider.Wanted) (provider.State,
 }
 
 // SetTargets replaces the targets of a load balancer.
-func (c *Client) SetMembers(ctx context.Context, ref provider.Ref, members []provider.Member) error {
-	_, err := c.call(ctx, "members", ref, request{Members: members})
+func (c *Client) SetTargets(ctx context.Context, ref provider.Ref, members []provider.Member) error {
+	_, err := c.call(ctx, "targets", ref, request{Members: members})
 	return err
 }
 

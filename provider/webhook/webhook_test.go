@@ -50,7 +50,7 @@ func TestFooOverHTTP(t *testing.T) {
 		t.Errorf("cloud.Get() = %+v, %v, want the requested owner and MaxConnections", i, err)
 	}
 	ref.ID = made.ID
-	if err := c.SetMembers(t.Context(), ref, []provider.Member{{Name: "a", Address: "127.0.0.1", Weight: 1, Draining: true}}); err != nil {
+	if err := c.SetTargets(t.Context(), ref, []provider.Member{{Name: "a", Address: "127.0.0.1", Weight: 1, Draining: true}}); err != nil {
 		t.Fatal(err)
 	}
 	s, err := c.Describe(t.Context(), ref)
@@ -74,7 +74,7 @@ func TestAnswers(t *testing.T) {
 		message            string
 	}{
 		"absent":                {status: 404, body: `{"error":{"kind":"NotFound","message":"no lb-1"}}`, notFound: true, message: "no lb-1"},
-		"refused":               {status: 422, body: `{"error":{"kind":"Refused","message":"quota"}}`, terminal: true, message: "quota"},
+		"refused":               {status: 422, body: `{"error":{"kind":"Rejected","message":"quota"}}`, terminal: true, message: "quota"},
 		"failed":                {status: 500, body: `{"error":{"kind":"Failed","message":"later"}}`, message: "later"},
 		"404 from a proxy":      {status: 404, body: `<html>not here</html>`, message: "404"},
 		"unrelated JSON":        {status: 404, body: `{"message":"no route"}`, message: "404"},

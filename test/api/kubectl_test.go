@@ -19,11 +19,11 @@ func testTables(t *testing.T, h *hub) {
 	}
 	for path, want := range map[string]string{
 		"cluster.x-k8s.io/v1beta1/namespaces/%s/loadbalancers": `
-			NAME                 READY ADDRESS   CLASS MEMBERS REASON
+			NAME                 READY ADDRESS   CLASS TARGETS REASON
 			full-class           True  192.0.2.9 edge  1/1     Ready
 			full-infrastructure  -     -         -     -       -`,
 		"cluster.x-k8s.io/v1alpha4/namespaces/%s/loadbalancers": `
-			NAME                 READY ADDRESS   CLASS MEMBERS REASON
+			NAME                 READY ADDRESS   CLASS TARGETS REASON
 			full-class           True  192.0.2.9 edge  1/1     Ready
 			full-infrastructure  -     -         -     -       -`,
 		"cluster.x-k8s.io/v1beta1/namespaces/%s/clusterendpoints": `
@@ -37,7 +37,7 @@ func testTables(t *testing.T, h *hub) {
 			NAME CLUSTER    READY REASON
 			full my-cluster True  Ready`,
 		"fairlead.dev/v1alpha1/namespaces/%s/targetgroups": `
-			NAME MEMBERS HEALTHY REASON
+			NAME TARGETS HEALTHY REASON
 			full 0/1     True    AsExpected`,
 		"fairlead.dev/v1alpha1/loadbalancerclasses": `
 			NAME                 PROXIES POOLS      ACCEPTED REASON
@@ -46,11 +46,11 @@ func testTables(t *testing.T, h *hub) {
 			full-proxy           edge    ["public"] True     Accepted
 			full-service         -       -          -        -`,
 		"fairlead.dev/v1alpha1/addresspools": `
-			NAME        RANGES FREE GRANTED RELEASING READY
+			NAME        RANGES FREE ALLOCATED RELEASING READY
 			full-hosts  -      -    -       -         -
 			full-ranges ["192.0.2.0/26","192.0.2.128-192.0.2.140","fd00::/120"] 40 20 1 True`,
 		"fairlead.dev/v1alpha1/addresses": `
-			NAME      POOL   PHASE     NAMESPACE HOLDER ALSO
+			NAME      POOL   PHASE     NAMESPACE HOLDER SHARED-WITH
 			192.0.2.7 public Releasing prod-eu   hello  api`,
 		"fairlead.dev/v1alpha1/tenants": `
 			NAME READY AGENT LOADBALANCERS ADDRESSES
@@ -59,7 +59,7 @@ func testTables(t *testing.T, h *hub) {
 			NAME   POOL PHASE   DATAPLANE FRONTENDS
 			edge-1 edge Serving builtin   312`,
 		"fairlead.dev/v1alpha1/namespaces/%s/proxyreports": `
-			NAME   REFUSED          MEMBERS
+			NAME   REJECTED          TARGETS
 			edge-1 PortNotPermitted Draining`,
 	} {
 		t.Run(path, func(t *testing.T) {

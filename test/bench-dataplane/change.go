@@ -35,7 +35,7 @@ type once struct {
 type changeCase struct {
 	Plane     string `json:"plane"`
 	Frontends int    `json:"frontends"`
-	Members   int    `json:"members"`
+	Members   int    `json:"targets"`
 	// Load is the duration of the first Apply. LoadEffect is the time until Apply has returned and
 	// the last frontend responds.
 	Load       time.Duration `json:"load"`

@@ -97,7 +97,7 @@ func (c *cluster) stuck(v *visitor, then clusterv1.OnMaxWait) (m *capiv1.Machine
 func blocked(c *cluster, v *visitor) {
 	m, resume, before := c.stuck(v, clusterv1.OnMaxWaitBlock)
 	poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be blocked for longer than maxWait", func(ctx context.Context) error {
-		held, err := gauge(ctx, managerMetrics, "fairlead_held_machine_oldest_seconds")
+		held, err := gauge(ctx, managerMetrics, "fairlead_machine_deletion_longest_blocked_seconds")
 		if err == nil && held < 2*shortWait.Seconds() {
 			err = fmt.Errorf("blocked for %g s", held)
 		}
@@ -133,7 +133,7 @@ func (c *cluster) left() {
 	c.t.Helper()
 	c.whole()
 	c.hub.stopManager()
-	leave := exec.CommandContext(c.t.Context(), c.hub.program, "manager", "leave", "--kubeconfig="+c.hub.Kubeconfig())
+	leave := exec.CommandContext(c.t.Context(), c.hub.program, "manager", "cleanup", "--kubeconfig="+c.hub.Kubeconfig())
 	out, err := leave.CombinedOutput()
 	c.t.Logf("%s\n%s", leave, out)
 	kubetest.Must(c.t, err)

@@ -110,7 +110,7 @@ func TestInstall(t *testing.T) {
 		}
 	}
 	for _, event := range []string{"created", "changed"} {
-		if n := shown.value("fairlead_agent_propagation_seconds_count", map[string]string{"tenant": tenantName, "event": event}); n != 1 {
+		if n := shown.value("fairlead_agent_propagation_duration_seconds_count", map[string]string{"tenant": tenantName, "event": event}); n != 1 {
 			t.Errorf("got %v propagation samples for event %s, want 1", n, event)
 		}
 	}

@@ -59,9 +59,9 @@ func testUnit(t *testing.T, hub *cluster) {
 	u := readUnit(t, "fairlead-proxy@.service")
 
 	for _, text := range []string{
-		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: metal}, spec: {proxyHosts: {pool: metal, ports: 1-1023}, use: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
+		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: metal}, spec: {proxyHosts: {pool: metal, ports: 1-1023}, allowedConsumers: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: metal}, spec: {proxy: {pool: metal}, addressPools: [metal]}}`,
-		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: put}, spec: {ranges: [` + assigned + `/32], use: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
+		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: put}, spec: {ranges: [` + assigned + `/32], allowedConsumers: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: put}, spec: {proxy: {pool: metal, assignAddresses: true}, addressPools: [put]}}`,
 		`{apiVersion: v1, kind: Namespace, metadata: {name: metal, labels: {its: metal}}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: TargetGroup, metadata: {name: web, namespace: metal, labels: {app: web}}, spec: {targets: [{name: a, uid: a, addresses: [` + member + `]}]}}`,
@@ -135,7 +135,7 @@ func testUnit(t *testing.T, hub *cluster) {
 		t.Error(err)
 	}
 
-	leave := []string{"/opt/fairlead/1.6/fairlead", "proxy", "leave", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
+	leave := []string{"/opt/fairlead/1.6/fairlead", "proxy", "decommission", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
 	root := unit{"UMask": "0022", "StateDirectory": "fairlead"}
 	if err := host.run(t, root, leave...).Wait(within(t)); err == nil || !strings.Contains(err.Error(), "run this command as that user") {
 		t.Errorf("decommissioning as root: got %v, want an error about the wrong user", err)

@@ -25,7 +25,7 @@ func granted(h *hub) {
 	two.catchUp()
 
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "Accepted=True", "AddressGranted=True", "Programmed=False/WaitingForProxies", "Ready=False/WaitingForProxies")
+	h.waitFor(l, "Accepted=True", "AddressAllocated=True", "Programmed=False/WaitingForProxies", "Ready=False/WaitingForProxies")
 	one.catchUp()
 	h.waitFor(l, "Programmed=False/WaitingForProxies")
 	two.catchUp()
@@ -37,7 +37,7 @@ func granted(h *hub) {
 	second := h.loadBalancer("api", 80)
 	one.catchUp()
 	two.catchUp()
-	h.waitFor(second, "AddressGranted=True")
+	h.waitFor(second, "AddressAllocated=True")
 	one.catchUp()
 	two.catchUp()
 	h.waitFor(second, "Programmed=True", "Ready=True")
@@ -60,7 +60,7 @@ func granted(h *hub) {
 	h.Delete(h.t, second)
 	h.WaitDeleted(h.t, second)
 	second = h.loadBalancer("api", 80)
-	h.waitFor(second, "AddressGranted=True")
+	h.waitFor(second, "AddressAllocated=True")
 	if addressOf(second) != address.Name {
 		h.t.Errorf("recreated LoadBalancer has address %s, want %s", addressOf(second), address.Name)
 	}
@@ -86,7 +86,7 @@ func joined(h *hub) {
 	h.manager(app.LeaderElection{})
 	h.stage("192.0.2.8/30")
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True", "Programmed=False/NoProxies", "Ready=False/NoProxies")
+	h.waitFor(l, "AddressAllocated=True", "Programmed=False/NoProxies", "Ready=False/NoProxies")
 	one := h.proxy("1")
 	h.proxy("2") // registers but never applies a configuration
 	one.catchUp()
@@ -96,7 +96,7 @@ func joined(h *hub) {
 	three.catchUp()
 	three.die()
 	second := h.loadBalancer("api", 80)
-	h.waitFor(second, "AddressGranted=True")
+	h.waitFor(second, "AddressAllocated=True")
 	one.catchUp()
 	h.waitFor(second, "Programmed=True")
 
@@ -117,7 +117,7 @@ func refused(h *hub) {
 	}}}
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=False/NotServed", "Ready=False/NotServed")
 	if s := l.Status.Ports[0]; s.Error != clusterv1.ReasonPortNotPermitted || s.Message == "" {
@@ -137,7 +137,7 @@ func refused(h *hub) {
 		return nil
 	})
 	p.catchUp()
-	h.waitFor(l, "Programmed=True", "Ready=True", "Degraded=True/PartlyServed")
+	h.waitFor(l, "Programmed=True", "Ready=True", "Degraded=True/PartiallyServed")
 
 	delete(p.refused, h.name)
 	p.catchUp()
@@ -148,7 +148,7 @@ func refused(h *hub) {
 	shop := h.newLoadBalancer("shop")
 	shop.Spec.Ports = []clusterv1.Port{{Port: 443, Protocol: clusterv1.ProtocolTCP, Mode: clusterv1.ModeHTTP}}
 	h.Create(h.t, shop)
-	h.waitFor(shop, "Accepted=False/NotSupported", "AddressGranted=False/Pending", "Ready=False/NotSupported")
+	h.waitFor(shop, "Accepted=False/NotSupported", "AddressAllocated=False/Pending", "Ready=False/NotSupported")
 }
 
 // testClassDefaulting checks that the manager adds the default class, a finalizer and the address
@@ -166,10 +166,10 @@ func classless(h *hub) {
 	class := h.newClass()
 	class.Annotations = map[string]string{v1alpha1.AnnotationDefaultClass: "true"}
 	h.Create(h.t, pool, class)
-	h.waitFor(l, "Accepted=True", "AddressGranted=False/NamespaceNotAdmitted", "Ready=False/NamespaceNotAdmitted")
+	h.waitFor(l, "Accepted=True", "AddressAllocated=False/NamespaceNotAdmitted", "Ready=False/NamespaceNotAdmitted")
 	opened := &v1alpha1.PoolUse{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": h.name}}}
 	h.change(pool, func(client.Object) { pool.Spec.Use = opened })
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	if l.Spec.ClassName != class.Name || len(l.Finalizers) != 1 || len(l.Spec.Addresses) != 1 || l.Spec.Addresses[0] != addressOf(l) {
 		h.t.Errorf("class %q, finalizers %v, addresses %v", l.Spec.ClassName, l.Finalizers, l.Spec.Addresses)
 	}
@@ -192,11 +192,11 @@ func suspended(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True")
 	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = true })
-	h.waitFor(l, "Accepted=False/Suspended", "AddressGranted=True", "Programmed=False", "Ready=False/Suspended")
+	h.waitFor(l, "Accepted=False/Suspended", "AddressAllocated=True", "Programmed=False", "Ready=False/Suspended")
 	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = false })
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")

@@ -155,7 +155,7 @@ func TestExternalControlPlanes(t *testing.T) {
 	// A kubeconfig for a different cluster is rejected until spec.clusterUID confirms it.
 	first := x.Status.ClusterUID
 	h.change(secret, func(o client.Object) { o.(*corev1.Secret).Data["value"] = toHub })
-	h.is(x, "Available=False/OtherCluster", true)
+	h.is(x, "Available=False/ClusterUIDMismatch", true)
 	if x.Status.ClusterUID != first {
 		t.Errorf("status.clusterUID changed to %s", x.Status.ClusterUID)
 	}

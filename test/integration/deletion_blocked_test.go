@@ -15,10 +15,10 @@ import (
 // checkDeletionBlocked returns an error unless DeletionBlocked is true and its message contains the
 // given text.
 func heldBy(conditions []metav1.Condition, words string) error {
-	if err := condition(conditions, "DeletionHeld=True/InUse"); err != nil {
+	if err := condition(conditions, "DeletionBlocked=True/InUse"); err != nil {
 		return err
 	}
-	if c := meta.FindStatusCondition(conditions, v1alpha1.ConditionDeletionHeld); !strings.Contains(c.Message, words) {
+	if c := meta.FindStatusCondition(conditions, v1alpha1.ConditionDeletionBlocked); !strings.Contains(c.Message, words) {
 		return fmt.Errorf("got message %q, want it to contain %q", c.Message, words)
 	}
 	return nil
@@ -32,8 +32,8 @@ func held(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	web, api := h.loadBalancer("web", 80), h.loadBalancer("api", 80)
-	h.waitFor(web, "AddressGranted=True")
-	h.waitFor(api, "AddressGranted=True")
+	h.waitFor(web, "AddressAllocated=True")
+	h.waitFor(api, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(web, "Ready=True")
 
@@ -59,8 +59,8 @@ func held(h *hub) {
 	h.waitFor(web, "Ready=True")
 	// A pool that is being deleted allocates no new addresses.
 	late := h.loadBalancer("late", 80)
-	h.waitFor(late, "AddressGranted=False")
-	if c := meta.FindStatusCondition(late.Status.Conditions, "AddressGranted"); !strings.Contains(c.Message, "is being deleted") {
+	h.waitFor(late, "AddressAllocated=False")
+	if c := meta.FindStatusCondition(late.Status.Conditions, "AddressAllocated"); !strings.Contains(c.Message, "is being deleted") {
 		h.t.Errorf("got %q", c.Message)
 	}
 	h.Delete(h.t, late)

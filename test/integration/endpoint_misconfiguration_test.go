@@ -49,13 +49,13 @@ func openCRD(group, version, kind string) *unstructured.Unstructured {
 // and returns its message.
 func (h *hub) told(e *clusterv1.ClusterEndpoint, want string) (message string) {
 	h.t.Helper()
-	kubetest.Wait(h.t, h.API, e, "InfraClusterTold="+want, func(e *clusterv1.ClusterEndpoint) error {
+	kubetest.Wait(h.t, h.API, e, "InfraClusterSynced="+want, func(e *clusterv1.ClusterEndpoint) error {
 		for _, c := range e.Status.Conditions {
-			if c.Type == clusterv1.ConditionInfraClusterTold {
+			if c.Type == clusterv1.ConditionInfraClusterSynced {
 				message = c.Message
 			}
 		}
-		return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold+"="+want)
+		return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced+"="+want)
 	})
 	return message
 }
@@ -112,10 +112,10 @@ func (h *hub) endpointMistakes() map[string]int {
 	h.shows(half, "half.example.com:6443")
 
 	h.told(ends["unknown"], "True/"+clusterv1.ReasonAsExpected)
-	if message := h.told(ends["competes"], "False/"+clusterv1.ReasonInfraCompetes); !strings.Contains(message, "spec.controlPlaneLoadBalancer.loadBalancerType=disabled") {
+	if message := h.told(ends["competes"], "False/"+clusterv1.ReasonInfraManagesEndpoint); !strings.Contains(message, "spec.controlPlaneLoadBalancer.loadBalancerType=disabled") {
 		h.t.Errorf("message %q does not name the field to set", message)
 	}
-	message := h.told(ends["differs"], "False/"+clusterv1.ReasonInfraDiffers)
+	message := h.told(ends["differs"], "False/"+clusterv1.ReasonInfraEndpointMismatch)
 	for _, both := range []string{"differs.example.com:6443", "else.example.com:443"} {
 		if !strings.Contains(message, both) {
 			h.t.Errorf("message %q does not contain %s", message, both)

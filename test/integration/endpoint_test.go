@@ -213,7 +213,7 @@ func (h *hub) infraClustersAreTold() map[string]bool {
 		h.shows(cluster, name+".example.com:6443")
 		h.shows(infra, name+".example.com:6443")
 		kubetest.Wait(h.t, h.API, e, "InfraCluster synced", func(e *clusterv1.ClusterEndpoint) error {
-			return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold+"=True")
+			return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced+"=True")
 		})
 	}
 	return names

@@ -78,7 +78,7 @@ func epochs(h *hub) {
 			return err
 		}
 		for _, e := range list.Items {
-			if e.Regarding.Kind == "Tenant" && e.Regarding.Name == other.Name && e.Reason == v1alpha1.ReasonAgentSilent {
+			if e.Regarding.Kind == "Tenant" && e.Regarding.Name == other.Name && e.Reason == v1alpha1.ReasonAgentLeaseExpired {
 				return nil
 			}
 		}

@@ -61,8 +61,8 @@ func frozen(h *hub) {
 	both := func() { one.catchUp(); two.catchUp() }
 	both()
 	web, going := h.loadBalancer("web", 80), h.loadBalancer("going", 80)
-	h.waitFor(web, "AddressGranted=True")
-	h.waitFor(going, "AddressGranted=True")
+	h.waitFor(web, "AddressAllocated=True")
+	h.waitFor(going, "AddressAllocated=True")
 	both()
 	h.waitFor(web, "Programmed=True")
 	released := h.address(going)
@@ -78,8 +78,8 @@ func frozen(h *hub) {
 	one.open = 0
 	both()
 	fresh := h.loadBalancer("new", 80)
-	h.waitFor(fresh, "AddressGranted=False/HubChanged", "Ready=False/HubChanged")
-	if c := meta.FindStatusCondition(fresh.Status.Conditions, clusterv1.ConditionAddressGranted); c.Message != ack.FrozenWait {
+	h.waitFor(fresh, "AddressAllocated=False/HubChanged", "Ready=False/HubChanged")
+	if c := meta.FindStatusCondition(fresh.Status.Conditions, clusterv1.ConditionAddressAllocated); c.Message != ack.FrozenWait {
 		h.t.Errorf("message %q", c.Message)
 	}
 	h.Delete(h.t, web)
@@ -91,11 +91,11 @@ func frozen(h *hub) {
 	one.die()
 	h.says("Degraded=True/HubRestored", one.name, "unreachable", "spec.fenced", "delete the object")
 	two.catchUp()
-	h.waitFor(fresh, "AddressGranted=False/HubChanged")
+	h.waitFor(fresh, "AddressAllocated=False/HubChanged")
 	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: one.name}}, func(o client.Object) {
 		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
 	})
-	h.waitFor(fresh, "AddressGranted=True")
+	h.waitFor(fresh, "AddressAllocated=True")
 	h.WaitDeleted(h.t, web)
 	two.catchUp()
 	h.WaitDeleted(h.t, released)
@@ -114,7 +114,7 @@ func disputed(h *hub) {
 	two.changed, two.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves("192.0.2.177", "y", "TCP/80")}
 	one.catchUp()
 	two.catchUp()
-	h.says("Degraded=True/ProxiesDisagree", one.name, two.name, "192.0.2.177", "spec.fenced")
+	h.says("Degraded=True/AddressClaimConflict", one.name, two.name, "192.0.2.177", "spec.fenced")
 
 	// Once the claim for y is withdrawn, x gets the address. A proxy from an older epoch that then
 	// claims it for y is fenced.
@@ -147,18 +147,18 @@ func restoring(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	web := h.loadBalancer("web", 80)
-	h.waitFor(web, "AddressGranted=True")
+	h.waitFor(web, "AddressAllocated=True")
 	h.change(h.newPool(), func(o client.Object) {
 		s := &o.(*v1alpha1.AddressPool).Spec
 		s.Restoring, s.Requestable = true, false
 	})
 	h.says("Degraded=True/Restoring", "spec.restoring")
 	fresh := h.loadBalancer("new", 80)
-	h.waitFor(fresh, "AddressGranted=False/Pending")
+	h.waitFor(fresh, "AddressAllocated=False/Pending")
 	wish := h.newLoadBalancer("requesting", 80)
 	wish.Spec.Addresses = []string{"192.0.2.189"}
 	h.Create(h.t, wish)
-	h.waitFor(wish, "AddressGranted=True")
+	h.waitFor(wish, "AddressAllocated=True")
 	address := h.address(web)
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)
@@ -171,7 +171,7 @@ func restoring(h *hub) {
 	})
 	p.catchUp()
 	h.change(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Restoring = false })
-	h.waitFor(fresh, "AddressGranted=True")
+	h.waitFor(fresh, "AddressAllocated=True")
 	if addressOf(fresh) == address.Name || addressOf(fresh) == ghost.Name {
 		h.t.Errorf("allocated %s, which was not free", addressOf(fresh))
 	}

@@ -26,9 +26,9 @@ func restarted(h *hub) {
 	p.rest() // the test renews the Lease explicitly
 	p.catchUp()
 	served := h.loadBalancer("served", 80)
-	h.waitFor(served, "AddressGranted=True")
+	h.waitFor(served, "AddressAllocated=True")
 	going := h.loadBalancer("going", 80)
-	h.waitFor(going, "AddressGranted=True")
+	h.waitFor(going, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(served, "Programmed=True")
 	address := h.address(going)
@@ -40,10 +40,10 @@ func restarted(h *hub) {
 	p.catchUp()
 	before := h.writes()
 	h.manager(app.LeaderElection{})
-	h.waitFor(meanwhile, "AddressGranted=False/Pending") // the proxy might still report a hub restore
+	h.waitFor(meanwhile, "AddressAllocated=False/Pending") // the proxy might still report a hub restore
 	kubetest.Wait(h.t, h.API, address, "still Releasing before the proxy renews its Lease", isReleasing)
 	p.renew()
-	h.waitFor(meanwhile, "AddressGranted=True")
+	h.waitFor(meanwhile, "AddressAllocated=True")
 	if addressOf(meanwhile) == addressOf(served) {
 		h.t.Errorf("address %s was allocated twice", addressOf(meanwhile))
 	}
@@ -72,7 +72,7 @@ func asked(h *hub) {
 	p.catchUp()
 	p.answer()
 	h.manager(app.LeaderElection{})
-	h.waitFor(meanwhile, "AddressGranted=True")
+	h.waitFor(meanwhile, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(meanwhile, "Programmed=True")
 }
@@ -99,7 +99,7 @@ func elected(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	one := h.loadBalancer("one", 80)
-	h.waitFor(one, "AddressGranted=True")
+	h.waitFor(one, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
 	p.renew() // the standby manager also observes this renewal
@@ -107,7 +107,7 @@ func elected(h *hub) {
 	stopOne()
 	leader(first)
 	two := h.loadBalancer("two", 80)
-	h.waitFor(two, "AddressGranted=True")
+	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(two, "Programmed=True")
 	address := h.address(one)
@@ -128,13 +128,13 @@ func away(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	one := h.loadBalancer("one", 80)
-	h.waitFor(one, "AddressGranted=True")
+	h.waitFor(one, "AddressAllocated=True")
 	kubetest.Must(h.t, h.StopAPIServer(h.t.Context()))
 	poll.Eventually(h.t, soon, "the manager to restart its controllers", func(ctx) error { return h.log.has("lost leadership; restarting controllers") })
 	kubetest.Must(h.t, h.StartAPIServer(h.t.Context()))
 	p.beat()
 	two := h.loadBalancer("two", 80)
-	h.waitFor(two, "AddressGranted=True")
+	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
 	h.waitFor(two, "Programmed=True")

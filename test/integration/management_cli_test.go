@@ -62,7 +62,7 @@ func (m *managed) explains(withHub bool) (served bool, rungs, text string) {
 func (m *managed) explained() {
 	m.t.Helper()
 	for withHub, want := range map[bool]string{
-		true:  "mirrored=ok tenant=ok accepted=ok class=ok address=ok programmed=ok members=ok machines=ok endpoint=ok",
+		true:  "mirrored=ok tenant=ok accepted=ok class=ok address=ok programmed=ok targets=ok machines=ok endpoint=ok",
 		false: "mirrored=ok accepted=ok address=ok programmed=ok machines=ok endpoint=ok",
 	} {
 		served, rungs, text := m.explains(withHub)

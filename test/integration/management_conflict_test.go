@@ -27,7 +27,7 @@ func (m *managed) managerBeside() {
 		if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionMirrored); c == nil || c.ObservedGeneration != l.Generation {
 			return fmt.Errorf("unexpected condition: %+v", c)
 		}
-		return condition(l.Status.Conditions, "Mirrored=False/StandsStill")
+		return condition(l.Status.Conditions, "Mirrored=False/ReconciliationPaused")
 	}
 	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused", stands)
 	m.change(m.lb, func(o client.Object) {

@@ -112,7 +112,7 @@ func (m *managed) rollout(stop func()) (next func()) {
 	old := m.machine("a1", "prod")
 	m.machine("a2", "prod")
 	m.states("a1=active", "a2=active")
-	m.says("Programmed=True", "Ready=True", "Mirrored=True", clusterv1.ConditionTargetsFollowed+"=True/AsExpected")
+	m.says("Programmed=True", "Ready=True", "Mirrored=True", clusterv1.ConditionTargetsSynced+"=True/AsExpected")
 	if addressOf(m.lb) == "" || m.lb.Status.Members != "2/2" {
 		m.t.Errorf("%+v", m.lb.Status)
 	}
@@ -285,7 +285,7 @@ func (m *managed) letGo() {
 		m.t.Errorf("leftover annotations: %v", a)
 	}
 	m.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
-		for _, o := range []client.Object{m.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "api-members-0"}}} {
+		for _, o := range []client.Object{m.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "api-targets-0"}}} {
 			if err := m.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
 				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}

@@ -23,7 +23,7 @@ func takenAlong(h *hub) {
 	l := h.newLoadBalancer("web", 80)
 	l.Annotations["clusterctl.cluster.x-k8s.io/delete-for-move"] = ""
 	h.Create(h.t, l)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
@@ -35,11 +35,11 @@ func takenAlong(h *hub) {
 	}
 	kubetest.Wait(h.t, h.API, address, "Moved", isMoved)
 	again := h.loadBalancer("web", 80)
-	h.waitFor(again, "AddressGranted=False/PoolExhausted")
+	h.waitFor(again, "AddressAllocated=False/PoolExhausted")
 	wish := h.newLoadBalancer("requesting", 80)
 	wish.Spec.Addresses = []string{address.Name}
 	h.Create(h.t, wish)
-	h.waitFor(wish, "AddressGranted=False/AddressInUse")
+	h.waitFor(wish, "AddressAllocated=False/AddressInUse")
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, address, "Moved", isMoved)
 	kubetest.Wait(h.t, h.API, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "no addresses in use", func(t *v1alpha1.Tenant) error {
@@ -54,7 +54,7 @@ func takenAlong(h *hub) {
 	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) {
 		o.(*v1alpha1.Tenant).Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one}
 	})
-	h.waitFor(again, "AddressGranted=False/QuotaExceeded")
+	h.waitFor(again, "AddressAllocated=False/QuotaExceeded")
 	h.Delete(h.t, address)
 	poll.Eventually(h.t, soon, "a pending LoadBalancer to get the address", func(ctx ctx) error {
 		for _, l := range []*clusterv1.LoadBalancer{again, wish} {

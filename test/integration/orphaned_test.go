@@ -53,7 +53,7 @@ func missing(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	address := h.address(l)
 	h.change(l, func(o client.Object) { o.SetFinalizers([]string{"example.com/other"}) })
 	// The manager restores its finalizer.
@@ -97,7 +97,7 @@ func missing(h *hub) {
 
 	// The recreated LoadBalancer gets the retained address.
 	ghost := h.loadBalancer("ghost", 80)
-	h.waitFor(ghost, "AddressGranted=True")
+	h.waitFor(ghost, "AddressAllocated=True")
 	if addressOf(ghost) != stray.Name {
 		h.t.Errorf("got %s", addressOf(ghost))
 	}

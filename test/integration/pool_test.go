@@ -40,7 +40,7 @@ func narrowed(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	web := h.loadBalancer("web", 80)
-	h.waitFor(web, "AddressGranted=True")
+	h.waitFor(web, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(web, "Ready=True")
 	address := h.address(web)
@@ -53,17 +53,17 @@ func narrowed(h *hub) {
 	wants := h.newLoadBalancer("wants", 80)
 	wants.Spec.Addresses = []string{address.Name}
 	h.Create(h.t, wants)
-	h.waitFor(wants, "AddressGranted=False/AddressNotInPool")
+	h.waitFor(wants, "AddressAllocated=False/AddressNotInPool")
 	next := h.loadBalancer("next", 80)
-	h.waitFor(next, "AddressGranted=True")
+	h.waitFor(next, "AddressAllocated=True")
 	waiter := h.loadBalancer("waiter", 80)
-	h.waitFor(waiter, "AddressGranted=False/PoolExhausted")
+	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted")
 	p.catchUp()
 	h.waitFor(next, "Ready=True")
 	stop()
 	h.manager(app.LeaderElection{})
 	h.change(web, func(o client.Object) { o.SetLabels(map[string]string{"looked": "at"}) })
-	h.waitFor(web, "AddressGranted=True", "Programmed=True", "Ready=True", "Degraded=False")
+	h.waitFor(web, "AddressAllocated=True", "Programmed=True", "Ready=True", "Degraded=False")
 	kubetest.Wait(h.t, h.API, address, "unchanged", func(a *v1alpha1.Address) error {
 		if a.ResourceVersion != version || addressOf(web) != a.Name {
 			h.t.Fatalf("Address changed to %+v; the LoadBalancer has %s", a, addressOf(web))
@@ -76,12 +76,12 @@ func narrowed(h *hub) {
 	h.WaitDeleted(h.t, web)
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 	again := h.loadBalancer("web", 80)
-	h.waitFor(again, "AddressGranted=False/PoolExhausted")
+	h.waitFor(again, "AddressAllocated=False/PoolExhausted")
 	p.catchUp()
 	h.WaitDeleted(h.t, address)
 	h.poolSays(pool, "")
-	h.waitFor(waiter, "AddressGranted=False/PoolExhausted")
-	h.waitFor(again, "AddressGranted=False/PoolExhausted")
+	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted")
+	h.waitFor(again, "AddressAllocated=False/PoolExhausted")
 
 	h.ranges(pool, "203.0.113.112/31")
 	kubetest.Wait(h.t, h.API, address, "allocated again after the range is restored", func(a *v1alpha1.Address) error {
@@ -99,7 +99,7 @@ func letGo(h *hub) {
 	h.stage("203.0.113.116/32")
 	one, two := h.proxy("1"), h.proxy("2")
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	one.catchUp()
 	two.catchUp()
 	h.waitFor(l, "Programmed=True")
@@ -111,10 +111,10 @@ func letGo(h *hub) {
 	one.catchUp()
 	pool := h.newPool()
 	h.poolIs(pool, "Degraded=True/ReleaseBlocked")
-	h.waitFor(next, "AddressGranted=False/PoolExhausted")
+	h.waitFor(next, "AddressAllocated=False/PoolExhausted")
 
 	h.onSilent(pool, "Release")
-	h.waitFor(next, "AddressGranted=True")
+	h.waitFor(next, "AddressAllocated=True")
 	if addressOf(next) != address.Name {
 		h.t.Errorf("got address %s, want %s", addressOf(next), address.Name)
 	}
@@ -126,15 +126,15 @@ func letGo(h *hub) {
 	h.Delete(h.t, next)
 	h.WaitDeleted(h.t, next)
 	third := h.loadBalancer("third", 80)
-	h.waitFor(third, "AddressGranted=False/PoolExhausted")
+	h.waitFor(third, "AddressAllocated=False/PoolExhausted")
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 	one.catchUp()
-	h.waitFor(third, "AddressGranted=True")
+	h.waitFor(third, "AddressAllocated=True")
 	one.catchUp()
 	h.waitFor(third, "Programmed=True")
 
 	// Once the unreachable proxy reconnects, releases wait for it again.
-	h.onSilent(pool, "Hold")
+	h.onSilent(pool, "Retain")
 	h.poolIs(pool, "Degraded=False")
 	h.Delete(h.t, third)
 	h.WaitDeleted(h.t, third)
@@ -146,10 +146,10 @@ func letGo(h *hub) {
 	h.onSilent(pool, "Release")
 	h.poolIs(pool, "Degraded=False")
 	fourth := h.loadBalancer("fourth", 80)
-	h.waitFor(fourth, "AddressGranted=False/PoolExhausted")
+	h.waitFor(fourth, "AddressAllocated=False/PoolExhausted")
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 	two.catchUp()
-	h.waitFor(fourth, "AddressGranted=True")
+	h.waitFor(fourth, "AddressAllocated=True")
 }
 
 func (h *hub) onSilent(pool *v1alpha1.AddressPool, what v1alpha1.OnSilentProxy) {

@@ -37,16 +37,16 @@ func onHosts(h *hub) {
 		return l
 	}
 	web := want("web", 20001)
-	h.waitFor(web, "AddressGranted=True", "Programmed=False/NoProxies")
+	h.waitFor(web, "AddressAllocated=True", "Programmed=False/NoProxies")
 	h.runProxy("one", one)
 	h.waitFor(web, "Programmed=True", "Ready=True", "Degraded=False")
 	h.showsAt(web, one)
 	open := h.dial(one, 20001)
 
 	clash := want("clash", 20001)
-	h.waitFor(clash, "AddressGranted=False/PortInUse")
+	h.waitFor(clash, "AddressAllocated=False/PortInUse")
 	low := want("low", 80)
-	h.waitFor(low, "AddressGranted=False/PortNotPermitted")
+	h.waitFor(low, "AddressAllocated=False/PortNotPermitted")
 
 	leave := h.runProxy("two", two)
 	h.showsAt(web, one, two)
@@ -66,7 +66,7 @@ func onHosts(h *hub) {
 	if err := open.Close(); err != nil {
 		h.t.Error(err)
 	}
-	h.waitFor(clash, "AddressGranted=True", "Programmed=True", "Ready=True")
+	h.waitFor(clash, "AddressAllocated=True", "Programmed=True", "Ready=True")
 	h.dial(one, 20001)
 }
 

@@ -18,9 +18,9 @@ func quota(h *hub) {
 	one := int32(1)
 	h.tenant(func(t *v1alpha1.Tenant) { t.Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one} })
 	first := h.loadBalancer("first", 80)
-	h.waitFor(first, "AddressGranted=True")
+	h.waitFor(first, "AddressAllocated=True")
 	second := h.loadBalancer("second", 80)
-	h.waitFor(second, "AddressGranted=False/QuotaExceeded", "Ready=False/QuotaExceeded")
+	h.waitFor(second, "AddressAllocated=False/QuotaExceeded", "Ready=False/QuotaExceeded")
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	kubetest.Wait(h.t, h.API, tenant, "usage", func(t *v1alpha1.Tenant) error {
 		if u := t.Status.Usage; u == nil || u.Addresses != 1 || u.LoadBalancers != 1 || u.Ports != 1 {
@@ -30,7 +30,7 @@ func quota(h *hub) {
 	})
 	two := int32(2)
 	h.change(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Quota.Addresses = &two })
-	h.waitFor(second, "AddressGranted=True")
+	h.waitFor(second, "AddressAllocated=True")
 }
 
 // testPoolOverlap checks that the older of two pools keeps the addresses they share, and that

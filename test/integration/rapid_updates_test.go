@@ -19,7 +19,7 @@ func changing(h *hub) {
 	h.stage("192.0.2.248/30")
 	p := h.proxy("1")
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True")
 	address := h.address(l)

@@ -32,7 +32,7 @@ func silent(h *hub) {
 	one.catchUp()
 	two.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	one.catchUp()
 	two.catchUp()
 	h.waitFor(l, "Programmed=True")
@@ -53,13 +53,13 @@ func silent(h *hub) {
 		}
 		return nil
 	})
-	h.waitFor(waiter, "AddressGranted=False/PoolExhausted", "Ready=False/PoolExhausted")
+	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted", "Ready=False/PoolExhausted")
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 
 	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: two.name}}, func(o client.Object) {
 		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
 	})
-	h.waitFor(waiter, "AddressGranted=True")
+	h.waitFor(waiter, "AddressAllocated=True")
 	if addressOf(waiter) != address.Name {
 		h.t.Errorf("got address %s, want %s", addressOf(waiter), address.Name)
 	}
@@ -73,10 +73,10 @@ func silent(h *hub) {
 	h.WaitDeleted(h.t, waiter)
 	next := h.loadBalancer("next", 80)
 	one.catchUp()
-	h.waitFor(next, "AddressGranted=False/PoolExhausted")
+	h.waitFor(next, "AddressAllocated=False/PoolExhausted")
 	one.open = 0
 	one.catchUp()
-	h.waitFor(next, "AddressGranted=True")
+	h.waitFor(next, "AddressAllocated=True")
 }
 
 // testPendingOrder checks that pending LoadBalancers get addresses in creation order, not name
@@ -87,22 +87,22 @@ func waiters(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	holder := h.loadBalancer("holder", 80)
-	h.waitFor(holder, "AddressGranted=True")
+	h.waitFor(holder, "AddressAllocated=True")
 	p.catchUp()
 	old := h.loadBalancer("z-old", 80)
-	h.waitFor(old, "AddressGranted=False/PoolExhausted")
+	h.waitFor(old, "AddressAllocated=False/PoolExhausted")
 	young := h.younger(old, "a-young")
-	h.waitFor(young, "AddressGranted=False/PoolExhausted")
+	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
 	h.Delete(h.t, holder)
 	h.WaitDeleted(h.t, holder)
 	p.catchUp()
-	h.waitFor(old, "AddressGranted=True")
-	h.waitFor(young, "AddressGranted=False/PoolExhausted")
+	h.waitFor(old, "AddressAllocated=True")
+	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
 	// A new leader keeps the order.
 	older := h.younger(young, "b-third")
-	h.waitFor(older, "AddressGranted=False/PoolExhausted")
+	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 	h.Delete(h.t, old)
 	h.WaitDeleted(h.t, old)
 	stop()
@@ -110,17 +110,17 @@ func waiters(h *hub) {
 	p.beat()
 	before := h.writes()
 	h.manager(app.LeaderElection{})
-	h.waitFor(young, "AddressGranted=True")
+	h.waitFor(young, "AddressAllocated=True")
 	for _, w := range before() {
 		if w.Resource == "addresses" && w.Verb != "delete" && w.Verb != "create" {
 			h.t.Errorf("unexpected %s of Address %s by the new leader, which delays its release", w.Verb, w.Name)
 		}
 	}
-	h.waitFor(older, "AddressGranted=False/PoolExhausted")
+	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 
 	// Growing the pool unblocks the remaining LoadBalancer.
 	h.change(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = []string{"192.0.2.48/31"} })
-	h.waitFor(older, "AddressGranted=True")
+	h.waitFor(older, "AddressAllocated=True")
 }
 
 // testForeignFinalizer checks that a deleted LoadBalancer with a third-party finalizer releases its
@@ -133,18 +133,18 @@ func kept(h *hub) {
 	l := h.newLoadBalancer("kept", 80)
 	l.Finalizers = append(l.Finalizers, "example.com/kept")
 	h.Create(h.t, l)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Ready=True")
 	h.Delete(h.t, l)
-	h.waitFor(l, "AddressGranted=False/Deleting", "Programmed=False/Deleting", "Ready=False/Deleting", "Degraded=False/AsExpected")
+	h.waitFor(l, "AddressAllocated=False/Deleting", "Programmed=False/Deleting", "Ready=False/Deleting", "Degraded=False/AsExpected")
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionReady)
 	if len(l.Status.Addresses)+len(l.Status.Ports) > 0 || len(l.Finalizers) != 1 || !strings.Contains(c.Message, l.Finalizers[0]) {
 		h.t.Errorf("finalizers %q, status %+v", l.Finalizers, l.Status)
 	}
 	p.catchUp()
 	next := h.loadBalancer("next", 80)
-	h.waitFor(next, "AddressGranted=True")
+	h.waitFor(next, "AddressAllocated=True")
 	version := l.ResourceVersion
 	if h.waitFor(l, "Ready=False/Deleting"); l.ResourceVersion != version {
 		h.t.Errorf("LoadBalancer was written again: %+v", l.Status)
@@ -182,14 +182,14 @@ func quarantine(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
 	p.catchUp()
 	waiter := h.loadBalancer("waiter", 80)
-	h.waitFor(waiter, "AddressGranted=False/PoolExhausted")
+	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted")
 	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
 	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Quarantine = nil })
-	h.waitFor(waiter, "AddressGranted=True")
+	h.waitFor(waiter, "AddressAllocated=True")
 }

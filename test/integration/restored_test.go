@@ -26,13 +26,13 @@ func TestRestoredHub(t *testing.T) {
 	p.rest() // the test renews the Lease explicitly
 	p.catchUp()
 	one := h.loadBalancer("one", 80)
-	h.waitFor(one, "AddressGranted=True")
+	h.waitFor(one, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
 	older, err := h.SaveCopy()
 	kubetest.Must(t, err)
 	two := h.loadBalancer("two", 80)
-	h.waitFor(two, "AddressGranted=True")
+	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(two, "Programmed=True")
 	had := addressOf(two)
@@ -40,17 +40,17 @@ func TestRestoredHub(t *testing.T) {
 	poll.Eventually(h.t, soon, "the manager to detect the restore", func(ctx) error { return h.log.has(leader.ErrHubChanged.Error()) })
 
 	three := h.loadBalancer("three", 80)
-	h.waitFor(three, "AddressGranted=False/Pending")
+	h.waitFor(three, "AddressAllocated=False/Pending")
 	// Like a real proxy, report the restore before renewing the Lease.
 	p.changed, p.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves(had, "two", "TCP/80")}
 	p.catchUp()
 	p.renew()
-	h.waitFor(three, "AddressGranted=False/HubChanged")
+	h.waitFor(three, "AddressAllocated=False/HubChanged")
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: had}}
 	kubetest.Wait(h.t, h.API, address, "adopted", h.heldBy("two", "[TCP/80]"))
 	p.changed, p.serves, p.epoch = "", nil, 1
 	p.catchUp()
-	h.waitFor(three, "AddressGranted=True")
+	h.waitFor(three, "AddressAllocated=True")
 	if addressOf(three) == had {
 		t.Errorf("address %s was allocated twice", had)
 	}

@@ -25,7 +25,7 @@ func nameTaken(h *hub) {
 	h.Create(h.t, s)
 	version := s.ResourceVersion
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=False/NameTaken", "Ready=False/NameTaken")
+	h.waitFor(l, "AddressAllocated=False/NameConflict", "Ready=False/NameConflict")
 	h.endpoints("web")
 	kubetest.Wait(h.t, h.API, s, "untouched", func(s *corev1.Service) error {
 		if s.ResourceVersion != version {
@@ -52,7 +52,7 @@ func nameTaken(h *hub) {
 	v6 := h.newLoadBalancer("v6", 80)
 	v6.Spec.IPFamilies = []clusterv1.IPFamily{clusterv1.IPv6}
 	h.Create(h.t, v6)
-	h.waitFor(v6, "AddressGranted=False/ServiceRefused", "Ready=False/ServiceRefused")
+	h.waitFor(v6, "AddressAllocated=False/ServiceRejected", "Ready=False/ServiceRejected")
 	// A ClusterIP Service cannot enforce sourceRanges, so the LoadBalancer is rejected.
 	closed := h.newLoadBalancer("closed", 80)
 	closed.Spec.SourceRanges = []string{"198.51.100.0/24"}
@@ -68,7 +68,7 @@ func technology(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True")
 	address := h.address(l)
@@ -101,7 +101,7 @@ func technology(h *hub) {
 		class.Spec.Service, class.Spec.Proxy = nil, &v1alpha1.ClassProxy{Pool: h.name}
 	})
 	h.WaitDeleted(h.t, s)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, l, "served by proxies", func(l *clusterv1.LoadBalancer) error {
 		if !strings.HasPrefix(addressOf(l), "192.0.2.") {
@@ -120,19 +120,19 @@ func serviceQuota(h *hub) {
 	byProxy := h.newLoadBalancer("by-proxy", 80)
 	byProxy.Spec.ClassName = h.name + "-proxy"
 	h.Create(h.t, byProxy)
-	h.waitFor(byProxy, "AddressGranted=True")
+	h.waitFor(byProxy, "AddressAllocated=True")
 	first := h.loadBalancer("first", 80)
 	h.waitFor(first, "Ready=True")
 	second := h.loadBalancer("second", 80)
-	h.waitFor(second, "AddressGranted=False/QuotaExceeded", "Ready=False/QuotaExceeded")
+	h.waitFor(second, "AddressAllocated=False/QuotaExceeded", "Ready=False/QuotaExceeded")
 	h.Delete(h.t, byProxy)
 	h.waitFor(second, "Ready=True")
 	other := h.newLoadBalancer("other", 81)
 	other.Spec.ClassName = h.name + "-proxy"
 	h.Create(h.t, other)
-	h.waitFor(other, "AddressGranted=False/QuotaExceeded")
+	h.waitFor(other, "AddressAllocated=False/QuotaExceeded")
 	h.Delete(h.t, first)
-	h.waitFor(other, "AddressGranted=True")
+	h.waitFor(other, "AddressAllocated=True")
 }
 
 // setupQuota creates a Tenant with a LoadBalancer quota, a proxy class and a Service class.

@@ -95,7 +95,7 @@ func byService(h *hub) {
 	l.Labels = map[string]string{"tier": "mine", "team": "mine"}
 	l.Annotations["example.com/scheme"], l.Annotations["example.com/bandwidth"] = "internet-facing", "all"
 	h.Create(h.t, l)
-	h.waitFor(l, "Accepted=True", "AddressGranted=False/WaitingForService", "Programmed=False/Pending", "Ready=False/WaitingForService")
+	h.waitFor(l, "Accepted=True", "AddressAllocated=False/WaitingForService", "Programmed=False/Pending", "Ready=False/WaitingForService")
 	s := h.service("web")
 	kubetest.Wait(h.t, h.API, s, "to match the class", func(s *corev1.Service) error {
 		if s.Spec.Selector != nil || *s.Spec.LoadBalancerClass != "example.com/theirs" || s.Annotations["example.com/scheme"] != "internal" || s.Labels["tier"] != "gold" ||
@@ -112,7 +112,7 @@ func byService(h *hub) {
 	refusal := "example.com/NoSuchPort"
 	mode := corev1.LoadBalancerIPModeVIP
 	h.gives(s, corev1.LoadBalancerIngress{IP: "203.0.113.7", IPMode: &mode, Ports: []corev1.PortStatus{{Port: 53, Protocol: "UDP", Error: &refusal}}}, corev1.LoadBalancerIngress{Hostname: "web.lb.example.com"})
-	h.waitFor(l, "AddressGranted=True", "Programmed=True", "Ready=True", "Degraded=True/PartlyServed")
+	h.waitFor(l, "AddressAllocated=True", "Programmed=True", "Ready=True", "Degraded=True/PartiallyServed")
 	if got := fmt.Sprint(l.Status.Addresses); got != "[{IP 203.0.113.7 IPv4 } {Hostname web.lb.example.com  }]" || l.Status.Ports[1].Error != refusal && l.Status.Ports[0].Error != refusal {
 		h.t.Errorf("%s %+v", got, l.Status.Ports)
 	}
@@ -205,7 +205,7 @@ func (h *hub) serviceMended(s *corev1.Service, l *clusterv1.LoadBalancer) {
 	})
 	uid := s.UID
 	h.Delete(h.t, s)
-	h.waitFor(l, "AddressGranted=False/WaitingForService", "Ready=False/WaitingForService")
+	h.waitFor(l, "AddressAllocated=False/WaitingForService", "Ready=False/WaitingForService")
 	kubetest.Wait(h.t, h.API, s, "recreated", func(s *corev1.Service) error {
 		if s.UID == uid {
 			return errors.New("not yet")

@@ -22,7 +22,7 @@ func takenName(f *fleetOf) {
 	f.states()
 	f.Delete(f.t, f.lb)
 	f.WaitDeleted(f.t, f.lb)
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-members-0"}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-targets-0"}}
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api"}, Spec: f.lb.Spec}
 	l.Spec.MachineHooks = &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}, OnMaxWait: clusterv1.OnMaxWaitRelease}
 	f.Create(f.t, g, l)
@@ -69,7 +69,7 @@ func unnamedCluster(f *fleetOf) {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(f.lb), f.lb); err != nil {
 				return err
 			}
-			if c := meta.FindStatusCondition(f.lb.Status.Conditions, clusterv1.ConditionTargetsFollowed); c == nil || !strings.Contains(c.Message, words) {
+			if c := meta.FindStatusCondition(f.lb.Status.Conditions, clusterv1.ConditionTargetsSynced); c == nil || !strings.Contains(c.Message, words) {
 				return fmt.Errorf("%+v", c)
 			}
 			return nil
@@ -84,7 +84,7 @@ func unnamedCluster(f *fleetOf) {
 	f.change(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/StandsStill")
+	f.followed("False/ReconciliationPaused")
 	f.places("a1=Serving", "a2=Serving")
 	pause(false)
 	says("all of their Machines are missing")
@@ -110,7 +110,7 @@ func unclearProxies(f *fleetOf) {
 	f.followed("True/AsExpected")
 	byHand := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "by-hand", Labels: map[string]string{v1alpha1.LabelFor: "api"}}}
 	f.Create(f.t, byHand)
-	f.followed("False/StandsStill")
+	f.followed("False/ReconciliationPaused")
 	f.Delete(f.t, byHand)
 	f.followed("True/AsExpected")
 }
@@ -122,7 +122,7 @@ func rightsTaken(f *fleetOf) {
 	f.machine("a2", "prod")
 	f.states("a1=active", "a2=active")
 	b := &rbacv1.ClusterRoleBinding{}
-	if err := f.API.Get(f.t.Context(), client.ObjectKey{Name: "fairlead-members"}, b); err != nil {
+	if err := f.API.Get(f.t.Context(), client.ObjectKey{Name: "fairlead-machines"}, b); err != nil {
 		f.t.Fatal(err)
 	}
 	f.Delete(f.t, b.DeepCopy())

@@ -25,7 +25,7 @@ func drainedMachine(f *fleetOf) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	targets := cli.Targets{Namespace: f.name, Group: "api-members-0", Target: "a1"}
+	targets := cli.Targets{Namespace: f.name, Group: "api-targets-0", Target: "a1"}
 	plan := func() cli.Drain {
 		f.t.Helper()
 		o, err := hub.Namespace(f.t.Context(), targets.Namespace)

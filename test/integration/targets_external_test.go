@@ -59,7 +59,7 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 	})
 	one, two := f.machine("a1", "prod"), f.machine("a2", "prod")
 	f.states("a1=adding", "a2=adding")
-	f.says("Accepted=True", "AddressGranted=True/ManagedElsewhere", "Programmed=True/ManagedElsewhere", "Ready=True", "Degraded=True/NoActiveTargets", "TargetsFollowed=True", "EndpointPublished=True/Published")
+	f.says("Accepted=True", "AddressAllocated=True/ExternallyManaged", "Programmed=True/ExternallyManaged", "Ready=True", "Degraded=True/NoActiveTargets", "TargetsSynced=True", "EndpointPublished=True/Published")
 	f.answers(one, v1alpha1.TargetServing, "Healthy")
 	f.answers(two, v1alpha1.TargetServing, "Unhealthy: refused at port 6443")
 	f.until("the status to include the report for a2", func(ctx ctx) error {

@@ -183,7 +183,7 @@ func endOfNodes(f *fleetOf, other *clusterv1.LoadBalancer, nodes ...*corev1.Node
 	}
 	f.Delete(f.t, f.lb)
 	f.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
-		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-members-0"}}} {
+		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-targets-0"}}} {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
 				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}
@@ -207,7 +207,7 @@ func turnedToNodes(f *fleetOf) {
 		spec := &o.(*clusterv1.LoadBalancer).Spec
 		spec.ClusterName, spec.TargetKind, spec.Selector = "", &clusterv1.KindReference{Kind: "Node"}, &metav1.LabelSelector{MatchLabels: map[string]string{"role": f.name}}
 	})
-	f.followed("False/StandsStill")
+	f.followed("False/ReconciliationPaused")
 	f.places("a1=Serving")
 	n := f.node("turned-1")
 	f.states("turned-1=active")

@@ -38,7 +38,7 @@ func exchanged(f *fleetOf) {
 	f.Delete(f.t, third)
 	f.annotates(third, "api=removing,next=removing")
 	f.holders(third, "api", "next")
-	f.proxy.busy = map[string]int64{"next-members-0/a3": 1}
+	f.proxy.busy = map[string]int64{"next-targets-0/a3": 1}
 	f.annotates(third, "api=removed,next=removing")
 	f.holders(third, "next")
 	f.proxy.busy = nil

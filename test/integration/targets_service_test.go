@@ -92,7 +92,7 @@ func machinesByService(h *hub, restart func(meanwhile func())) {
 	f.states("a1=active", "a2=active")
 	f.endpoints("api", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
 	f.gives(h.service("api"), corev1.LoadBalancerIngress{IP: "203.0.113.9"})
-	f.says("Accepted=True", "Programmed=True", "Ready=True", "Degraded=False", "TargetsFollowed=True")
+	f.says("Accepted=True", "Programmed=True", "Ready=True", "Degraded=False", "TargetsSynced=True")
 
 	f.Delete(f.t, one)
 	f.endpoints("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")

@@ -85,7 +85,7 @@ func TestMembers(t *testing.T) {
 	})
 	if !t.Failed() {
 		whole.calm(map[string]int{"paused": 130, "selectors": 300, "name-conflict": 150, "hook-removed": 110})
-		whole.rightsAreUsed("fairlead-members")
+		whole.rightsAreUsed("fairlead-machines")
 		whole.rightsAreUsed("fairlead-nodes")
 	}
 	// These run last because they revoke permissions that the other scenarios need.
@@ -196,7 +196,7 @@ func (f *fleetOf) has(ctx ctx, want ...string) error {
 // groupTargets returns the targets of the generated TargetGroup by name.
 func (f *fleetOf) placed(ctx ctx) (map[string]v1alpha1.Target, error) {
 	g := &v1alpha1.TargetGroup{}
-	if err := f.API.Get(ctx, client.ObjectKey{Namespace: f.name, Name: f.lb.Name + "-members-0"}, g); err != nil {
+	if err := f.API.Get(ctx, client.ObjectKey{Namespace: f.name, Name: f.lb.Name + "-targets-0"}, g); err != nil {
 		return nil, err
 	}
 	out := map[string]v1alpha1.Target{}
@@ -291,7 +291,7 @@ func (f *fleetOf) says(wants ...string) {
 // waitForSynced waits until the TargetsSynced condition matches want ("Status/Reason").
 func (f *fleetOf) followed(want string) {
 	f.t.Helper()
-	f.says(clusterv1.ConditionTargetsFollowed + "=" + want)
+	f.says(clusterv1.ConditionTargetsSynced + "=" + want)
 }
 
 // testRollout replaces three control plane Machines one at a time. Each keeps its hook until the
@@ -371,15 +371,15 @@ func pausedCluster(f *fleetOf) {
 		})
 	}
 	pause(true)
-	f.followed("False/StandsStill")
-	f.says("Degraded=True/StandsStill")
+	f.followed("False/ReconciliationPaused")
+	f.says("Degraded=True/ReconciliationPaused")
 	f.Delete(f.t, m)
 	f.Delete(f.t, lost)
 	f.collect(lost)
 	f.change(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/StandsStill")
+	f.followed("False/ReconciliationPaused")
 	f.places("a1=Serving", "a2=Serving")
 	if still, err := f.hooked(f.t.Context(), m); err != nil || !still {
 		f.t.Errorf("%v, %v", m.GetAnnotations(), err)
@@ -403,7 +403,7 @@ func deletedLoadBalancer(f *fleetOf) {
 	f.Delete(f.t, f.lb)
 	f.unhooks(m)
 	f.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
-		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-members-0"}}} {
+		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-targets-0"}}} {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
 				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}
@@ -467,10 +467,10 @@ func machineSelectors(f *fleetOf) {
 	}
 	everything := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: lifecycle.ClusterNameLabel, Operator: metav1.LabelSelectorOpExists}}}
 	selects(everything, "prod")
-	f.followed("False/ForeignMachines")
+	f.followed("False/MachineClusterMismatch")
 	f.states("a1=active", "a2=active", "a3=active")
 	selects(everything, "")
-	f.followed("False/ForeignMachines")
+	f.followed("False/MachineClusterMismatch")
 	f.places("a1=Serving", "a2=Serving", "a3=Serving")
 	leaves(second)
 	f.places("a1=Serving", "a3=Serving")

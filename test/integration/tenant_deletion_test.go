@@ -36,8 +36,8 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	p := h.proxy("1")
 	p.run()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
-	other.waitFor(theirs, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
+	other.waitFor(theirs, "AddressAllocated=True")
 	address := addressOf(l)
 	// Block the namespace's deletion so that the recreated Tenant finds it terminating.
 	keep := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "keep", Finalizers: []string{"example.com/keep"}}}
@@ -73,7 +73,7 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	next := h.newLoadBalancer("web", 80)
 	next.Spec.Addresses = []string{address}
 	h.Create(h.t, next)
-	if h.waitFor(next, "AddressGranted=True"); addressOf(next) != address {
+	if h.waitFor(next, "AddressAllocated=True"); addressOf(next) != address {
 		t.Errorf("address changed from %s to %s", address, addressOf(next))
 	}
 	was := theirs.DeepCopy()

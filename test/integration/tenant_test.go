@@ -39,7 +39,7 @@ func tenantLife(h *hub) {
 	h.stage("192.0.2.120/30")
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	kubetest.Wait(h.t, h.API, tn, "no agent", func(t *v1alpha1.Tenant) error {
-		return condition(t.Status.Conditions, "AgentConnected=False/AgentNeverSeen")
+		return condition(t.Status.Conditions, "AgentConnected=False/WaitingForAgent")
 	})
 	h.rights()
 	h.mended()
@@ -60,7 +60,7 @@ func tenantLife(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	address := h.address(l)
 	h.change(l, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationHeldUntil] = "2100-01-01T00:00:00Z" })
 	h.change(lease, func(o client.Object) {
@@ -107,12 +107,12 @@ func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 		o.GetAnnotations()[v1alpha1.AnnotationRefused] = "cluster-b " + time.Now().UTC().Format(time.RFC3339)
 	})
 	kubetest.Wait(h.t, h.API, tn, "second cluster rejected", func(t *v1alpha1.Tenant) error {
-		return errors.Join(condition(t.Status.Conditions, "AgentConnected=True/OtherCluster"), both(t))
+		return errors.Join(condition(t.Status.Conditions, "AgentConnected=True/ClusterUIDMismatch"), both(t))
 	})
 	// Simulate an agent that takes over the Lease without checking the binding.
 	h.change(lease, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationClusterUID] = "cluster-b" })
 	kubetest.Wait(h.t, h.API, tn, "other cluster", func(t *v1alpha1.Tenant) error {
-		return errors.Join(condition(t.Status.Conditions, "AgentConnected=False/OtherCluster"), both(t))
+		return errors.Join(condition(t.Status.Conditions, "AgentConnected=False/ClusterUIDMismatch"), both(t))
 	})
 	h.change(tn, func(o client.Object) {
 		o.SetAnnotations(map[string]string{v1alpha1.AnnotationClusterUID: "cluster-b"})
@@ -222,7 +222,7 @@ func namespaceTaken(h *hub) {
 	h.Create(h.t, n)
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	h.Create(h.t, tn)
-	kubetest.Wait(h.t, h.API, tn, "taken", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=False/NamespaceTaken") })
+	kubetest.Wait(h.t, h.API, tn, "taken", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=False/NamespaceConflict") })
 	h.change(n, func(o client.Object) { o.SetLabels(map[string]string{v1alpha1.LabelTenant: h.name}) })
 	kubetest.Wait(h.t, h.API, tn, "namespace adopted", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=True") })
 	h.Delete(h.t, tn)
@@ -244,7 +244,7 @@ func targets(h *hub) {
 	p := h.proxy("1")
 	p.catchUp()
 	l := h.loadBalancer("web", 80)
-	h.waitFor(l, "AddressGranted=True")
+	h.waitFor(l, "AddressAllocated=True")
 	p.sick = []v1alpha1.ReportedMember{{TargetGroup: g.Name, GroupUID: string(g.UID), Target: "node-0", TargetUID: "uid-0", Address: "10.0.0.1", Check: "TCP:30080", State: v1alpha1.ReportedUnhealthy, Message: "connection refused"}}
 	p.catchUp()
 	states := func(want string) func(*v1alpha1.TargetGroup) error {
@@ -260,7 +260,7 @@ func targets(h *hub) {
 		}
 	}
 	kubetest.Wait(h.t, h.API, g, "unhealthy", states("1/3 node-0=unhealthy node-x=waiting"))
-	if err := condition(g.Status.Conditions, "Healthy=False/MembersUnhealthy"); err != nil {
+	if err := condition(g.Status.Conditions, "Healthy=False/TargetsUnhealthy"); err != nil {
 		h.t.Error(err)
 	}
 	p.sick = nil

@@ -33,7 +33,7 @@ func sharing(h *hub) {
 		l := x.newLoadBalancer(name)
 		l.Spec.ClassName, l.Spec.Ports, l.Spec.Addresses = h.name, ports, []string{at.String()}
 		x.Create(x.t, l)
-		return x.waitFor(l, "AddressGranted=True", "Programmed=True", "Degraded=False")
+		return x.waitFor(l, "AddressAllocated=True", "Programmed=True", "Degraded=False")
 	}
 	mine := serve(h, "mine", clusterv1.Port{Name: "web", Port: 20011, TargetPort: tcp, Protocol: clusterv1.ProtocolTCP})
 	theirs := serve(other, "theirs", clusterv1.Port{Name: "web", Port: 20012, TargetPort: tcp, Protocol: clusterv1.ProtocolTCP},
@@ -88,7 +88,7 @@ func everyWay(h *hub) {
 		{Name: "dns", Port: int32(number), TargetPort: udp, Protocol: clusterv1.ProtocolUDP},
 	}
 	h.Create(h.t, l)
-	h.waitFor(l, "AddressGranted=True", "Programmed=True", "Ready=True", "Degraded=False")
+	h.waitFor(l, "AddressAllocated=True", "Programmed=True", "Ready=True", "Degraded=False")
 	h.showsAt(l, four, six)
 	for _, a := range []netip.Addr{four, six} {
 		h.dial(a, number)

@@ -111,7 +111,7 @@ func TestFullDisk(t *testing.T) {
 			return err
 		}
 		c := meta.FindStatusCondition(px.Status.Conditions, v1alpha1.ConditionReady)
-		if c == nil || c.Reason != "FileFailed" || !strings.Contains(c.Message, "no space left on device") || len(px.Status.AppliedResourceVersions) == 0 {
+		if c == nil || c.Reason != "CheckpointWriteFailed" || !strings.Contains(c.Message, "no space left on device") || len(px.Status.AppliedResourceVersions) == 0 {
 			return fmt.Errorf("got condition %+v and applied resource versions %+v", c, px.Status.AppliedResourceVersions)
 		}
 		return nil
@@ -119,7 +119,7 @@ func TestFullDisk(t *testing.T) {
 	if n := said(t, log); n != 1 {
 		t.Errorf("the error was logged %d times, want once", n)
 	}
-	if n := metric(t, metrics, "fairlead_proxy_file_failures_total"); n < 2 {
+	if n := metric(t, metrics, "fairlead_proxy_checkpoint_write_failures_total"); n < 2 {
 		t.Errorf("got %v checkpoint write failures, want at least 2", n)
 	}
 

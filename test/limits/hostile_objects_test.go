@@ -32,7 +32,7 @@ func testHostileWishes(t *testing.T, s *siege) {
 	theirs.Spec.ClassName, theirs.Spec.Addresses = "wishes", []string{s.Address(200).String()}
 	s.Create(s.t, theirs)
 	s.served(theirs)
-	granted, accepted := clusterv1.ConditionAddressGranted, clusterv1.ConditionAccepted
+	granted, accepted := clusterv1.ConditionAddressAllocated, clusterv1.ConditionAccepted
 	cases := []struct {
 		name              string
 		class             string
@@ -117,7 +117,7 @@ func testHostileRights(t *testing.T, s *siege) {
 		tries["deleting "+what] = s.mallory.Delete(ctx, o.DeepCopyObject().(client.Object))
 	}
 	for _, o := range []client.Object{s.own, &v1alpha1.TargetGroup{ObjectMeta: in("mallory", "nodes-0")}, &v1alpha1.Tenant{ObjectMeta: in("", "mallory")}} {
-		body := client.RawPatch(types.MergePatchType, []byte(`{"status":{"conditions":[],"addresses":[{"type":"IP","value":"192.0.2.1"}],"members":"1/1"}}`))
+		body := client.RawPatch(types.MergePatchType, []byte(`{"status":{"conditions":[],"addresses":[{"type":"IP","value":"192.0.2.1"}],"targetSummary":"1/1"}}`))
 		tries[fmt.Sprintf("patching the status of the tenant's %T", o)] = s.mallory.Status().Patch(ctx, o.DeepCopyObject().(client.Object), body)
 	}
 	for _, list := range []client.ObjectList{&clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}, &v1alpha1.AddressList{}, &v1alpha1.AddressPoolList{}, &v1alpha1.TenantList{}, &v1alpha1.ProxyList{}, &v1alpha1.ProxyReportList{}, &corev1.SecretList{}, &coordinationv1.LeaseList{}} {
@@ -248,7 +248,7 @@ func testHostileWords(t *testing.T, s *siege) {
 				return err
 			}
 			c := meta.FindStatusCondition(mine.Status.Conditions, v1alpha1.ConditionAgentConnected)
-			if c == nil || c.Reason == v1alpha1.ReasonAgentNeverSeen && says != c.Reason || !strings.Contains(c.Reason+" "+c.Message, says) {
+			if c == nil || c.Reason == v1alpha1.ReasonWaitingForAgent && says != c.Reason || !strings.Contains(c.Reason+" "+c.Message, says) {
 				return fmt.Errorf("%+v", c)
 			}
 			if strings.ContainsAny(c.Message, "\x1b\n\u202e") {
@@ -264,7 +264,7 @@ func testHostileWords(t *testing.T, s *siege) {
 		lease.Spec.RenewTime = &now
 		kubetest.Must(t, s.mallory.Update(ctx, lease))
 	}
-	connected(v1alpha1.ReasonAgentNeverSeen)
+	connected(v1alpha1.ReasonWaitingForAgent)
 	say(v1alpha1.AnnotationClusterUID, "11111111-2222-3333-4444-555555555555")
 	say(v1alpha1.AnnotationEpoch, "9223372036854775807")
 	connected(v1alpha1.ReasonAgentConnected)

@@ -162,7 +162,7 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	f.is(250, "removing")
 	kill(t, controller)
 	for _, faults := range []map[string]balancer.Fault{
-		{"SetMembers": balancer.Fails, "Ensure": balancer.Fails}, {"Get": balancer.Fails}, {"SetMembers": balancer.Forgets}, {"SetMembers": balancer.Halves, "Delete": balancer.Halves},
+		{"SetTargets": balancer.Fails, "Ensure": balancer.Fails}, {"Get": balancer.Fails}, {"SetTargets": balancer.Forgets}, {"SetTargets": balancer.Halves, "Delete": balancer.Halves},
 	} {
 		f.set(balancer.Settings{ApplyDelay: "100ms", Faults: faults})
 		if faults["Get"] != "" {

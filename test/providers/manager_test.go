@@ -105,9 +105,9 @@ func unserved(t *testing.T, h *hub) {
 		"kind":     {refersTo("BarLoadBalancer", "x"), "ProviderNotInstalled"},
 		"rbac":     {refersTo("FKSCluster", "x"), "ProviderForbidden"},
 		"object":   {refersTo("FooLoadBalancer", "missing"), "ProviderObjectNotFound"},
-		"owner":    {refersTo("FooLoadBalancer", "owned"), "ProviderObjectOwned"},
+		"owner":    {refersTo("FooLoadBalancer", "owned"), "ProviderObjectConflict"},
 		"template": {func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name }, "TemplateNotFound"},
-		"taken":    {func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name }, "ProviderObjectOwned"},
+		"taken":    {func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name }, "ProviderObjectConflict"},
 		"group": {func(s *clusterv1.LoadBalancerSpec) {
 			s.InfrastructureRef = &clusterv1.ObjectReference{Kind: "Secret", Name: "x"}
 		}, "Invalid"},
@@ -163,13 +163,13 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		}
 		return nil
 	})
-	says(t, h, l, "Accepted=True/Accepted", "AddressGranted=False/WaitingForProvider", "Ready=False/WaitingForProvider")
+	says(t, h, l, "Accepted=True/Accepted", "AddressAllocated=False/WaitingForProvider", "Ready=False/WaitingForProvider")
 	if m := message(l, "Ready"); !strings.Contains(m, "no Ready condition since its creation at 20") {
 		t.Errorf("Ready message = %q, want it to report the unresponsive provider", m)
 	}
 	kill(t, h.manager)
 	kubetest.Must(t, controller.Start())
-	says(t, h, l, "Ready=True/Ready", "Programmed=True/Programmed", "AddressGranted=True/AddressGranted", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected",
+	says(t, h, l, "Ready=True/Ready", "Programmed=True/Programmed", "AddressAllocated=True/AddressAllocated", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected",
 		"DNSResolvable=True/AsExpected", "Degraded=False/AsExpected")
 	kubetest.Wait(t, h.API, o, "to have an endpoint", func(o *api.FooLoadBalancer) error {
 		if o.Spec.Endpoint == nil || o.Spec.Endpoint.Host == "" {
@@ -239,7 +239,7 @@ func byReference(t *testing.T, h *hub) {
 		return nil
 	})
 	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint.Port = 8443 })
-	says(t, h, l, "Programmed=False/EndpointDiffers", "Ready=False/EndpointDiffers", "AddressGranted=True/AddressGranted", "LBMatchesConfig=False/EndpointDiffers")
+	says(t, h, l, "Programmed=False/EndpointMismatch", "Ready=False/EndpointMismatch", "AddressAllocated=True/AddressAllocated", "LBMatchesConfig=False/EndpointMismatch")
 	t.Log(message(l, "Ready"))
 	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Endpoint, l.Spec.InfrastructureRef.Name = nil, "next"

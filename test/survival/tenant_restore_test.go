@@ -72,7 +72,7 @@ func secondCluster(t *testing.T, w *world) {
 		})
 		kubetest.Must(t, err)
 		poll.Eventually(t, soon, "the Tenant to report a cluster UID mismatch", func(ctx context.Context) error {
-			return w.says(ctx, tenant, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonOtherCluster)
+			return w.says(ctx, tenant, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonClusterUIDMismatch)
 		})
 		pause(t, 3*time.Second)
 		if now := w.written(t, tenant.Name()); now != before {

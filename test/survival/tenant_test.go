@@ -44,7 +44,7 @@ func tenantLost(t *testing.T, w *world) {
 		kubetest.Must(t, lost.StopAPIServer(t.Context()))
 		if scaled(0, time.Minute) > 0 {
 			poll.Eventually(t, 4*time.Minute, "the Tenant to report an expired agent Lease", func(ctx context.Context) error {
-				return w.says(ctx, lost, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonAgentSilent)
+				return w.says(ctx, lost, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonAgentLeaseExpired)
 			})
 		}
 		w.deleteHeld(t, lost)
@@ -78,7 +78,7 @@ func (w *world) deleteHeld(t *testing.T, tenant *fleet.Tenant) {
 	t.Helper()
 	kubetest.Must(t, w.Hub.API.Delete(t.Context(), tenantOf(tenant)))
 	held := func(ctx context.Context) error {
-		return w.says(ctx, tenant, v1alpha1.ConditionDeletionHeld, v1alpha1.ReasonInUse)
+		return w.says(ctx, tenant, v1alpha1.ConditionDeletionBlocked, v1alpha1.ReasonInUse)
 	}
 	poll.Eventually(t, soon, "the Tenant to report DeletionBlocked", held)
 	throughout(t, 3*time.Second, "the Tenant's deletion stays blocked", held)

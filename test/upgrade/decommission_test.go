@@ -92,7 +92,7 @@ func (s *site) leave() {
 
 // decommission runs `fairlead proxy decommission` on the proxy's host.
 func (s *site) goodbye(ctx context.Context, p *fleet.Proxy, timeout time.Duration) error {
-	args := []string{"proxy", "leave", "--timeout=" + timeout.String()}
+	args := []string{"proxy", "decommission", "--timeout=" + timeout.String()}
 	for _, flag := range p.Process.Command().Args {
 		for _, same := range []string{"--name=", "--kubeconfig=", "--state-dir="} {
 			if len(flag) > len(same) && flag[:len(same)] == same {

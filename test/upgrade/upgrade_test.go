@@ -169,7 +169,7 @@ func (s *site) control() {
 			return err
 		}
 		if s.dataplane != "builtin" {
-			if err := s.run(ctx, p, "cleanup", "proxy", "purge", "--dataplane="+s.dataplane); err != nil {
+			if err := s.run(ctx, p, "cleanup", "proxy", "cleanup", "--dataplane="+s.dataplane); err != nil {
 				return err
 			}
 			if err := s.refusesFor(ctx, p, time.Second); err != nil {

@@ -85,7 +85,7 @@ const (
 	ConditionSurfaced = "Surfaced"
 	// ConditionInfraClusterSynced is true if the endpoint was copied to an InfraCluster that requires
 	// it. It is set only on the primary ClusterEndpoint.
-	ConditionInfraClusterTold = "InfraClusterTold"
+	ConditionInfraClusterSynced = "InfraClusterSynced"
 
 	// ReasonSurfaced indicates success.
 	ReasonSurfaced = "Surfaced"
@@ -106,9 +106,9 @@ const (
 	ReasonLegacyEndpoint = "LegacyEndpoint"
 	// ReasonInfraManagesEndpoint: the InfraCluster provisions its own endpoint; disable that with the
 	// field in the message.
-	ReasonInfraCompetes = "InfraCompetes"
+	ReasonInfraManagesEndpoint = "InfraManagesEndpoint"
 	// ReasonInfraEndpointMismatch: the InfraCluster has a different endpoint; make them match.
-	ReasonInfraDiffers = "InfraDiffers"
+	ReasonInfraEndpointMismatch = "InfraEndpointMismatch"
 	// ReasonInfraNotFound: the InfraCluster that needs the endpoint is missing or cannot be read;
 	// create it, or wait.
 	ReasonInfraNotFound = "InfraNotFound"

@@ -5,7 +5,7 @@ const (
 	// ConditionAccepted is true if the spec is valid and the class supports it.
 	ConditionAccepted = "Accepted"
 	// ConditionAddressAllocated is true if an address is allocated to the LoadBalancer.
-	ConditionAddressGranted = "AddressGranted"
+	ConditionAddressAllocated = "AddressAllocated"
 	// ConditionProgrammed is true if every live proxy that should serve the LoadBalancer has applied
 	// this generation.
 	ConditionProgrammed = "Programmed"
@@ -15,7 +15,7 @@ const (
 	ConditionDegraded = "Degraded"
 	// ConditionTargetsSynced is true if status.targets and the generated TargetGroups match the
 	// selected Machines. It is set only for Machine targets.
-	ConditionTargetsFollowed = "TargetsFollowed"
+	ConditionTargetsSynced = "TargetsSynced"
 	// ConditionEndpointPublished is true if the Cluster has the LoadBalancer's endpoint. It is set
 	// only for a Cluster's control plane LoadBalancer.
 	ConditionEndpointPublished = "EndpointPublished"
@@ -36,14 +36,14 @@ const (
 // after the name are shown to users by fairlead explain.
 const (
 	// ReasonAccepted and the next four reasons indicate success.
-	ReasonAccepted       = "Accepted"
-	ReasonAddressGranted = "AddressGranted"
-	ReasonProgrammed     = "Programmed"
-	ReasonReady          = "Ready"
-	ReasonAsExpected     = "AsExpected"
+	ReasonAccepted         = "Accepted"
+	ReasonAddressAllocated = "AddressAllocated"
+	ReasonProgrammed       = "Programmed"
+	ReasonReady            = "Ready"
+	ReasonAsExpected       = "AsExpected"
 	// ReasonExternallyManaged: an external controller manages the load balancer; check that
 	// controller for its address and status.
-	ReasonManagedElsewhere = "ManagedElsewhere"
+	ReasonExternallyManaged = "ExternallyManaged"
 	// ReasonPending: an operation is in progress; see the message for details.
 	ReasonPending = "Pending"
 	// ReasonInvalid: a field has an invalid value; fix the field in the message.
@@ -97,7 +97,7 @@ const (
 	// proxy with --bind-as (--address for proxyHosts pools).
 	ReasonAddressNotLocal = "AddressNotLocal"
 	// ReasonPartiallyServed: some ports are not served; see status.ports for the cause and fix.
-	ReasonPartlyServed = "PartlyServed"
+	ReasonPartiallyServed = "PartiallyServed"
 	// ReasonNotServed: no port is served, either at all or in a required IP family; see status.ports
 	// or the message for the cause and fix.
 	ReasonNotServed = "NotServed"
@@ -140,10 +140,10 @@ const (
 	ReasonWaitingForService = "WaitingForService"
 	// ReasonServiceRejected: the hub's API server rejected the backing Service; fix the error in the
 	// message, or use another class.
-	ReasonServiceRefused = "ServiceRefused"
+	ReasonServiceRejected = "ServiceRejected"
 	// ReasonNameConflict: another object in the hub has the name that the LoadBalancer needs; rename
 	// one of them.
-	ReasonNameTaken = "NameTaken"
+	ReasonNameConflict = "NameConflict"
 	// ReasonNotInstalled: the Machine, Cluster or ClusterEndpoint API is missing or not readable;
 	// install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for
 	// endpoints).
@@ -158,7 +158,7 @@ const (
 	// moved, proxies are recovering from a hub restore, or all Machines or Nodes are missing; wait,
 	// or see the message. On the Mirrored condition, a conflicting manager runs in the management
 	// cluster; remove it.
-	ReasonStandsStill = "StandsStill"
+	ReasonReconciliationPaused = "ReconciliationPaused"
 	// ReasonProviderNotInstalled: the CRD of the provider object or its template is not installed in
 	// the hub; install the provider, or fix the kind.
 	ReasonProviderNotInstalled = "ProviderNotInstalled"
@@ -170,7 +170,7 @@ const (
 	ReasonProviderObjectNotFound = "ProviderObjectNotFound"
 	// ReasonProviderObjectConflict: the provider object has another owner or was created manually;
 	// refer to an unused object, or rename one of the two.
-	ReasonProviderObjectOwned = "ProviderObjectOwned"
+	ReasonProviderObjectConflict = "ProviderObjectConflict"
 	// ReasonProviderObjectInvalid: the API server rejected the provider object generated from the
 	// class's template; fix the template.
 	ReasonProviderObjectInvalid = "ProviderObjectInvalid"
@@ -188,15 +188,15 @@ const (
 	ReasonProviderDegraded = "ProviderDegraded"
 	// ReasonEndpointMismatch: the provider's load balancer has an endpoint other than spec.endpoint;
 	// update spec.endpoint, or recreate the load balancer.
-	ReasonEndpointDiffers = "EndpointDiffers"
+	ReasonEndpointMismatch = "EndpointMismatch"
 	// ReasonMachineClusterMismatch: the selector matches Machines of another Cluster, which get no
 	// traffic; fix the selector or spec.clusterName.
-	ReasonForeignMachines = "ForeignMachines"
+	ReasonMachineClusterMismatch = "MachineClusterMismatch"
 	// ReasonPublished indicates that the Cluster and the LoadBalancer have the same endpoint.
 	ReasonPublished = "Published"
 	// ReasonEndpointAddressNotAssigned: the published endpoint is not one of the LoadBalancer's
 	// addresses; request it in spec.addresses, or forward its traffic to the LoadBalancer.
-	ReasonEndpointElsewhere = "EndpointElsewhere"
+	ReasonEndpointAddressNotAssigned = "EndpointAddressNotAssigned"
 	// ReasonReleaseBlocked: a proxy has not confirmed that it stopped serving the address; see the
 	// message for the proxy and the fix.
 	ReasonReleaseBlocked = "ReleaseBlocked"
@@ -217,7 +217,7 @@ const (
 	Finalizer = "fairlead.dev/address"
 	// TargetCleanupFinalizer blocks the deletion of a LoadBalancer until its hooks and state
 	// annotations are removed from all Machines and Nodes, and its TargetGroups are deleted.
-	MembersFinalizer = "fairlead.dev/members"
+	MembersFinalizer = "fairlead.dev/target-cleanup"
 	// MirrorFinalizer blocks the deletion of a LoadBalancer in a management cluster until its copy in
 	// the hub is deleted.
 	MirrorFinalizer = "fairlead.dev/mirror"

@@ -149,7 +149,7 @@ const (
 // defaults.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.path) || self.type in ['HTTP', 'HTTPS']",message="path requires type HTTP or HTTPS",fieldPath=".path"
-// +kubebuilder:validation:XValidation:rule="!has(self.alive) || self.type in ['HTTP', 'HTTPS']",message="additionalStatusCodes requires type HTTP or HTTPS",fieldPath=".alive"
+// +kubebuilder:validation:XValidation:rule="!has(self.additionalStatusCodes) || self.type in ['HTTP', 'HTTPS']",message="additionalStatusCodes requires type HTTP or HTTPS",fieldPath=".additionalStatusCodes"
 type HealthCheck struct {
 	Type HealthCheckType `json:"type"`
 	// port is the port to probe. Defaults to the target port.
@@ -179,20 +179,20 @@ type HealthCheck struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
-	Healthy int32 `json:"healthy,omitempty"`
+	Healthy int32 `json:"healthyThreshold,omitempty"`
 	// unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
 	// unhealthy. Defaults to 2.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
-	Unhealthy int32 `json:"unhealthy,omitempty"`
+	Unhealthy int32 `json:"unhealthyThreshold,omitempty"`
 	// additionalStatusCodes lists HTTP status codes that count as success in addition to 200-399.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:Minimum=100
 	// +kubebuilder:validation:items:Maximum=599
 	// +listType=set
-	Alive []int32 `json:"alive,omitempty"`
+	Alive []int32 `json:"additionalStatusCodes,omitempty"`
 }
 
 // HookType is the Cluster API hook that blocks a Machine's deletion until it is removed from the
@@ -516,7 +516,7 @@ type LoadBalancerStatus struct {
 	// Machine and Node targets.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
-	Members string `json:"members,omitempty"`
+	Members string `json:"targetSummary,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -536,7 +536,7 @@ type LoadBalancerStatus struct {
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Address",type=string,JSONPath=`.status.addresses[*].value`
 // +kubebuilder:printcolumn:name="Class",type=string,JSONPath=`.spec.className`
-// +kubebuilder:printcolumn:name="Members",type=string,JSONPath=`.status.members`
+// +kubebuilder:printcolumn:name="Targets",type=string,JSONPath=`.status.targetSummary`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters because it is used as a label value"

@@ -94,7 +94,7 @@ const (
 	ReasonNotReady = "NotReady"
 	// ReasonClusterUIDMismatch: the kubeconfig now points to a different cluster; fix it, or set
 	// spec.clusterUID to accept that cluster.
-	ReasonOtherCluster = "OtherCluster"
+	ReasonClusterUIDMismatch = "ClusterUIDMismatch"
 	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.
 	ReasonPaused    = "Paused"
 	ReasonNotPaused = "NotPaused"

@@ -47,7 +47,7 @@ const (
 
 // UnreachableProxyPolicy controls whether an unreachable proxy blocks the release of an address.
 //
-// +kubebuilder:validation:Enum=Hold;Release
+// +kubebuilder:validation:Enum=Retain;Release
 type OnSilentProxy string
 
 // AllowedConsumers selects the Tenants and namespaces that can use an address pool.
@@ -66,7 +66,7 @@ type PoolUse struct {
 // +kubebuilder:validation:XValidation:rule="has(self.ranges) != has(self.proxyHosts)",message="set exactly one of ranges and proxyHosts"
 // +kubebuilder:validation:XValidation:rule="has(self.ranges) == has(oldSelf.ranges)",message="cannot switch between ranges and proxyHosts: create another pool"
 // +kubebuilder:validation:XValidation:rule="!has(self.proxyHosts) || !has(self.granularity) || self.granularity == 'Port'",message="granularity must be Port or unset when proxyHosts is set"
-// +kubebuilder:validation:XValidation:rule="!has(self.share) || self.share == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
+// +kubebuilder:validation:XValidation:rule="!has(self.sharingPolicy) || self.sharingPolicy == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
 type AddressPoolSpec struct {
 	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. A CIDR includes its network and
@@ -85,16 +85,16 @@ type AddressPoolSpec struct {
 	// +optional
 	Granularity Granularity `json:"granularity,omitempty"`
 	// +optional
-	Use *PoolUse `json:"use,omitempty"`
+	Use *PoolUse `json:"allowedConsumers,omitempty"`
 	// sharingPolicy controls which LoadBalancers can share an address on different ports. Defaults to
 	// Namespace, or to Any with Port granularity.
 	// +optional
-	Share Share `json:"share,omitempty"`
+	Share Share `json:"sharingPolicy,omitempty"`
 	// maxPerTenant limits the addresses (or ports, with Port granularity) allocated to each Tenant.
 	// By default, there is no limit.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
-	PerTenant *int32 `json:"perTenant,omitempty"`
+	PerTenant *int32 `json:"maxPerTenant,omitempty"`
 	// requestable allows tenants to request specific addresses. Defaults to false.
 	// +optional
 	Requestable bool `json:"requestable,omitempty"`
@@ -108,7 +108,7 @@ type AddressPoolSpec struct {
 	// unreachableProxyPolicy selects whether releasing an address waits for unreachable proxies to
 	// confirm (Retain) or ignores them (Release). Defaults to Retain.
 	// +optional
-	OnSilentProxy OnSilentProxy `json:"onSilentProxy,omitempty"`
+	OnSilentProxy OnSilentProxy `json:"unreachableProxyPolicy,omitempty"`
 	// restoring pauses dynamic allocation while the hub is being rebuilt.
 	// +optional
 	Restoring bool `json:"restoring,omitempty"`
@@ -123,14 +123,14 @@ type AddressPoolStatus struct {
 	Free int64 `json:"free"`
 	// allocated is the number of addresses or ports that are in use.
 	// +optional
-	Granted int64 `json:"granted"`
+	Granted int64 `json:"allocated"`
 	// releasing is the number of addresses or ports that are being released.
 	// +optional
 	Releasing int64 `json:"releasing"`
 	// orphaned is the number of allocated Addresses whose LoadBalancer is missing. Each is retained
 	// until the time in its fairlead.dev/retain-until annotation.
 	// +optional
-	Held int32 `json:"held,omitempty"`
+	Held int32 `json:"orphaned,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -147,7 +147,7 @@ type AddressPoolStatus struct {
 // +kubebuilder:resource:path=addresspools,scope=Cluster,shortName=pool,categories=fairlead
 // +kubebuilder:printcolumn:name="Ranges",type=string,JSONPath=`.spec.ranges`
 // +kubebuilder:printcolumn:name="Free",type=integer,JSONPath=`.status.free`
-// +kubebuilder:printcolumn:name="Granted",type=integer,JSONPath=`.status.granted`
+// +kubebuilder:printcolumn:name="Allocated",type=integer,JSONPath=`.status.allocated`
 // +kubebuilder:printcolumn:name="Releasing",type=integer,JSONPath=`.status.releasing`
 // +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
@@ -173,12 +173,12 @@ type AddressPoolList struct {
 
 // AddressPhase is the lifecycle phase of an Address.
 //
-// +kubebuilder:validation:Enum=Granted;Releasing;Moved
+// +kubebuilder:validation:Enum=Allocated;Releasing;Moved
 type AddressPhase string
 
 const (
 	// AddressAllocated means that proxies serve the holders' ports on the address.
-	AddressGranted AddressPhase = "Granted"
+	AddressGranted AddressPhase = "Allocated"
 	// AddressReleasing means that proxies must stop serving the address. The same holder can reclaim
 	// it immediately. Other LoadBalancers must wait until every proxy reports it as Gone.
 	AddressReleasing AddressPhase = "Releasing"
@@ -244,7 +244,7 @@ type AddressSpec struct {
 // +kubebuilder:printcolumn:name="Phase",type=string,JSONPath=`.spec.phase`
 // +kubebuilder:printcolumn:name="Namespace",type=string,JSONPath=`.spec.holders[0].namespace`
 // +kubebuilder:printcolumn:name="Holder",type=string,JSONPath=`.spec.holders[0].name`
-// +kubebuilder:printcolumn:name="Also",type=string,JSONPath=`.spec.holders[1].name`
+// +kubebuilder:printcolumn:name="Shared-With",type=string,JSONPath=`.spec.holders[1].name`
 // +kubebuilder:printcolumn:name="Holders",type=string,JSONPath=`.spec.holders`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type Address struct {

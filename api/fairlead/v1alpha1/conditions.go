@@ -12,7 +12,7 @@ const (
 	ConditionAgentConnected = "AgentConnected"
 	// ConditionDeletionBlocked is true if a LoadBalancerClass, AddressPool or Tenant is being deleted
 	// but is still in use. The object keeps working in the meantime.
-	ConditionDeletionHeld = "DeletionHeld"
+	ConditionDeletionBlocked = "DeletionBlocked"
 	// ConditionHubChanged is true if a Proxy has frozen its configuration because the hub may have
 	// been restored or replaced.
 	ConditionHubChanged = "HubChanged"
@@ -23,7 +23,7 @@ const (
 const (
 	// ReasonNamespaceConflict: the namespace already exists and does not belong to this Tenant; use
 	// another namespace, or set its fairlead.dev/tenant label to the Tenant's name.
-	ReasonNamespaceTaken = "NamespaceTaken"
+	ReasonNamespaceConflict = "NamespaceConflict"
 	// ReasonRangesOverlap: the pool overlaps an older pool, so it allocates no new addresses from the
 	// overlap; change the ranges of either pool.
 	ReasonRangesOverlap = "RangesOverlap"
@@ -31,21 +31,21 @@ const (
 	// that use it.
 	ReasonInUse = "InUse"
 	// ReasonWaitingForAgent: no agent has connected yet; start one with the Tenant's kubeconfig.
-	ReasonAgentNeverSeen = "AgentNeverSeen"
+	ReasonWaitingForAgent = "WaitingForAgent"
 	// ReasonAgentLeaseExpired: the agent has stopped renewing its Lease; check the agent's logs.
 	// Existing load balancers keep working.
-	ReasonAgentSilent = "AgentSilent"
+	ReasonAgentLeaseExpired = "AgentLeaseExpired"
 	// ReasonAgentConnected: the agent is renewing its Lease.
 	ReasonAgentConnected = "AgentConnected"
 	// ReasonClusterUIDMismatch: an agent in another cluster uses this Tenant's credentials; create a
 	// separate Tenant for that cluster.
-	ReasonOtherCluster = "OtherCluster"
+	ReasonClusterUIDMismatch = "ClusterUIDMismatch"
 	// ReasonTargetsUnhealthy: some targets fail their health check; check the targets in
 	// status.targets, or fix the health check.
-	ReasonMembersUnhealthy = "MembersUnhealthy"
+	ReasonTargetsUnhealthy = "TargetsUnhealthy"
 	// ReasonTCPHealthCheckFallback: no Node has a kube-proxy health endpoint, so proxies probe each
 	// TCP node port instead; no action is needed unless kube-proxy should be running.
-	ReasonCheckedByPort = "CheckedByPort"
+	ReasonTCPHealthCheckFallback = "TCPHealthCheckFallback"
 	// ReasonHubRestored: the hub was restored from a backup, so the proxy serves its last known
 	// configuration; no action is needed unless the message lists missing objects.
 	ReasonHubRestored = "HubRestored"
@@ -54,7 +54,7 @@ const (
 	ReasonHubReplaced = "HubReplaced"
 	// ReasonAddressClaimConflict: after a hub restore or replacement, proxies serve the same address
 	// for different LoadBalancers; fence the outdated proxy.
-	ReasonProxiesDisagree = "ProxiesDisagree"
+	ReasonAddressClaimConflict = "AddressClaimConflict"
 	// ReasonRestoring: dynamic allocation and release are paused for the pool; set spec.restoring to
 	// false once all proxies and agents have reconnected.
 	ReasonRestoring = "Restoring"

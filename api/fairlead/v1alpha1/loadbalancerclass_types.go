@@ -7,24 +7,24 @@ import (
 
 // Placement selects which proxies in a pool serve an address.
 //
-// +kubebuilder:validation:Enum=Every;One
+// +kubebuilder:validation:Enum=ActiveActive;ActiveStandby
 type Placement string
 
 const (
-	PlacementEvery Placement = "Every"
-	PlacementOne   Placement = "One"
+	PlacementEvery Placement = "ActiveActive"
+	PlacementOne   Placement = "ActiveStandby"
 )
 
 // SourceIPMode selects the source address that targets see.
 //
-// +kubebuilder:validation:Enum=Keep;Hide
+// +kubebuilder:validation:Enum=Preserve;Masquerade
 type ClientAddress string
 
 const (
 	// SourceIPPreserve keeps the client's address. Targets must route replies through the proxy host.
-	ClientAddressKeep ClientAddress = "Keep"
+	ClientAddressKeep ClientAddress = "Preserve"
 	// SourceIPMasquerade replaces the client's address with the proxy's.
-	ClientAddressHide ClientAddress = "Hide"
+	ClientAddressHide ClientAddress = "Masquerade"
 )
 
 // ClassProxy implements LoadBalancers with Fairlead proxies.
@@ -45,7 +45,7 @@ type ClassProxy struct {
 	// (Masquerade). Preserve requires data plane support, and targets must route replies through the
 	// proxy host. Defaults to Masquerade.
 	// +optional
-	ClientAddress ClientAddress `json:"clientAddress,omitempty"`
+	ClientAddress ClientAddress `json:"sourceIP,omitempty"`
 }
 
 // ClassService implements each LoadBalancer with a Service in the hub.

@@ -55,7 +55,7 @@ type MachineReference struct {
 
 // ProxyPhase is the lifecycle phase of a proxy.
 //
-// +kubebuilder:validation:Enum=Starting;Serving;Left
+// +kubebuilder:validation:Enum=Starting;Serving;Decommissioned
 type ProxyPhase string
 
 const (
@@ -64,7 +64,7 @@ const (
 	// ProxyServing means that the proxy has applied its first full configuration.
 	ProxyServing ProxyPhase = "Serving"
 	// ProxyDecommissioned means that the proxy has cleared its data plane and left the pool.
-	ProxyLeft ProxyPhase = "Left"
+	ProxyLeft ProxyPhase = "Decommissioned"
 )
 
 // ResourceVersions maps plural resource names, such as "loadbalancers", to resource versions.
@@ -75,10 +75,10 @@ type ProxyStatus struct {
 	// instanceID is a random value that changes each time the proxy starts.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
-	Boot string `json:"boot,omitempty"`
+	Boot string `json:"instanceID,omitempty"`
 	// sequence increases with every status update.
 	// +optional
-	Seq int64 `json:"seq,omitempty"`
+	Seq int64 `json:"sequence,omitempty"`
 	// hubUID is the UID of the hub's kube-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
@@ -93,7 +93,7 @@ type ProxyStatus struct {
 	// ones.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
-	ThawedEpoch int64 `json:"thawedEpoch,omitempty"`
+	ThawedEpoch int64 `json:"resyncedEpoch,omitempty"`
 	// version is the Fairlead version of the proxy.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
@@ -113,14 +113,14 @@ type ProxyStatus struct {
 	// wrote.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
-	Reports string `json:"reports,omitempty"`
+	Reports string `json:"reportResourceVersion,omitempty"`
 	// unconfirmedNamespaces lists the namespaces whose ProxyReport could not be written.
 	// appliedResourceVersions does not cover them.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=63
 	// +listType=set
-	Held []string `json:"held,omitempty"`
+	Held []string `json:"unconfirmedNamespaces,omitempty"`
 	// frontends is the number of frontends (address, protocol and port) that the proxy serves.
 	// +optional
 	Frontends int32 `json:"frontends"`
@@ -146,7 +146,7 @@ type ProxyStatus struct {
 // +kubebuilder:printcolumn:name="Version",type=string,JSONPath=`.status.version`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters"
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.spec.fenced) || has(self.spec.fenced) || !has(self.status) || !has(self.status.boot) || has(self.status.phase) && self.status.phase == 'Left' || has(self.status.conditions) && self.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Fenced')",message="cannot remove spec.fenced: the proxy has not acknowledged the fence (Ready=False, Fenced) and could resume serving a stale configuration; start the proxy first, or delete this Proxy"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.spec.fenced) || has(self.spec.fenced) || !has(self.status) || !has(self.status.instanceID) || has(self.status.phase) && self.status.phase == 'Decommissioned' || has(self.status.conditions) && self.status.conditions.exists(c, c.type == 'Ready' && c.reason == 'Fenced')",message="cannot remove spec.fenced: the proxy has not acknowledged the fence (Ready=False, Fenced) and could resume serving a stale configuration; start the proxy first, or delete this Proxy"
 type Proxy struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -291,8 +291,8 @@ type MissingServedAddress struct {
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=proxyreports,shortName=pxr,categories=fairlead
-// +kubebuilder:printcolumn:name="Refused",type=string,JSONPath=`.refused[*].problem.reason`
-// +kubebuilder:printcolumn:name="Members",type=string,JSONPath=`.members[*].state`
+// +kubebuilder:printcolumn:name="Rejected",type=string,JSONPath=`.rejected[*].problem.reason`
+// +kubebuilder:printcolumn:name="Targets",type=string,JSONPath=`.targets[*].state`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type ProxyReport struct {
 	metav1.TypeMeta   `json:",inline"`
@@ -301,23 +301,23 @@ type ProxyReport struct {
 	// instanceID identifies the proxy process that wrote the report. Reports from earlier instances
 	// are ignored.
 	// +kubebuilder:validation:MaxLength=64
-	Boot string `json:"boot"`
+	Boot string `json:"instanceID"`
 	// rejected lists the LoadBalancers and ports that the proxy does not serve.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	Refused []RefusedFrontend `json:"refused,omitempty"`
-	// servedWithout lists LoadBalancers that are programmed but degraded: the data plane ignores the field
+	Refused []RefusedFrontend `json:"rejected,omitempty"`
+	// degraded lists LoadBalancers that are programmed but degraded: the data plane ignores the field
 	// that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	ServedWithout []RefusedFrontend `json:"servedWithout,omitempty"`
+	ServedWithout []RefusedFrontend `json:"degraded,omitempty"`
 	// targets lists the targets that are unchecked, unhealthy, draining or drained.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	Members []ReportedMember `json:"members,omitempty"`
+	Members []ReportedMember `json:"targets,omitempty"`
 	// addresses lists the addresses that are being released.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
@@ -328,13 +328,13 @@ type ProxyReport struct {
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	Serves []ServedAddress `json:"serves,omitempty"`
+	Serves []ServedAddress `json:"addressClaims,omitempty"`
 	// orphanedAddressClaims lists the address claims for namespaces that are missing from the hub. It
 	// is set only in the fairlead-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	ServesMissing []MissingServedAddress `json:"servesMissing,omitempty"`
+	ServesMissing []MissingServedAddress `json:"orphanedAddressClaims,omitempty"`
 	// truncated is true if entries were omitted because of size limits. The manager does not accept a
 	// truncated report as an acknowledgment.
 	// +optional

@@ -58,10 +58,10 @@ type Target struct {
 	// drainTimeout is how long each proxy keeps connections open once the target is draining. 0s
 	// means no limit. Defaults to the LoadBalancer's drainTimeout, then the class's.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainFor must be a duration between 0s and 720h, such as 5m"
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
-	DrainFor *metav1.Duration `json:"drainFor,omitempty"`
+	DrainFor *metav1.Duration `json:"drainTimeout,omitempty"`
 }
 
 // TargetGroupSpec is a set of targets.
@@ -112,7 +112,7 @@ type TargetGroupStatus struct {
 	// targetSummary is the number of active and total targets, such as 2/3.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
-	Members string `json:"members,omitempty"`
+	Members string `json:"targetSummary,omitempty"`
 	// targetCount is the number of targets in the spec when the manager last updated this status.
 	// +optional
 	TargetCount int32 `json:"targetCount,omitempty"`
@@ -125,7 +125,7 @@ type TargetGroupStatus struct {
 	WithinQuota []string `json:"withinQuota,omitempty"`
 	// overQuota is the number of targets excluded because they exceed the Tenant's quota.
 	// +optional
-	BeyondQuota int32 `json:"beyondQuota,omitempty"`
+	BeyondQuota int32 `json:"overQuota,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -140,7 +140,7 @@ type TargetGroupStatus struct {
 // +kubebuilder:subresource:status
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=targetgroups,shortName=tg,categories=fairlead
-// +kubebuilder:printcolumn:name="Members",type=string,JSONPath=`.status.members`
+// +kubebuilder:printcolumn:name="Targets",type=string,JSONPath=`.status.targetSummary`
 // +kubebuilder:printcolumn:name="Healthy",type=string,JSONPath=`.status.conditions[?(@.type=="Healthy")].status`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Healthy")].reason`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`

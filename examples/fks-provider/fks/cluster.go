@@ -79,7 +79,7 @@ func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error 
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
 		var taken *managed.Taken
 		if errors.As(err, &taken) {
-			say(metav1.ConditionFalse, infrastructure.ReasonEndpointTaken, err.Error()+".")
+			say(metav1.ConditionFalse, infrastructure.ReasonEndpointNameConflict, err.Error()+".")
 			return nil
 		}
 		if err != nil {

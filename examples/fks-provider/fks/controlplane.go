@@ -125,7 +125,7 @@ func (r *controlPlanes) tell(ctx context.Context, o *controlplane.FKSControlPlan
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
 		var taken *managed.Taken
 		if errors.As(err, &taken) {
-			say(metav1.ConditionFalse, controlplane.ReasonEndpointTaken, err.Error()+".")
+			say(metav1.ConditionFalse, controlplane.ReasonEndpointNameConflict, err.Error()+".")
 			return nil
 		}
 		if err != nil {
@@ -140,7 +140,7 @@ func (r *controlPlanes) tell(ctx context.Context, o *controlplane.FKSControlPlan
 		return err
 	}
 	if taken != "" {
-		say(metav1.ConditionFalse, controlplane.ReasonKubeconfigTaken, taken)
+		say(metav1.ConditionFalse, controlplane.ReasonKubeconfigConflict, taken)
 		return nil
 	}
 	if !made.Running {

@@ -29,7 +29,7 @@ import (
 )
 
 // Finalizer blocks the deletion of an object until its cloud resources are deleted.
-const Finalizer = "fks.fairlead.dev/outside"
+const Finalizer = "fks.fairlead.dev/external-resources"
 
 // Service is the part of the Foo Kubernetes Service API that the controllers use.
 type Service interface {

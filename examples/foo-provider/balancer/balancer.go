@@ -182,8 +182,8 @@ func (c *Cloud) place(l *loadBalancer, s Spec) error {
 }
 
 // SetTargets replaces the targets of a load balancer after the apply delay.
-func (c *Cloud) SetMembers(id string, members []Member) error {
-	f, err := c.failing("SetMembers")
+func (c *Cloud) SetTargets(id string, members []Member) error {
+	f, err := c.failing("SetTargets")
 	if err != nil {
 		return err
 	}

@@ -91,7 +91,7 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 	}
 	set := func(members ...Member) {
 		t.Helper()
-		if err := c.SetMembers(i.ID, members); err != nil {
+		if err := c.SetTargets(i.ID, members); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -151,14 +151,14 @@ func TestMembersApplyLaterAndCallsFail(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.SetMembers(i.ID, []Member{{Address: "127.0.0.1"}}); err != nil {
+	if err := c.SetTargets(i.ID, []Member{{Address: "127.0.0.1"}}); err != nil {
 		t.Fatal(err)
 	}
 	if i, err = c.Get(i.ID, ""); err != nil || len(i.Members) != 1 || i.Members[0].Applied {
 		t.Errorf("Get() = %+v, %v, want one pending target", i, err)
 	}
 	c.SetApplyDelay(0)
-	if err := c.SetMembers(i.ID, []Member{{Address: "127.0.0.1"}, {Address: "127.0.0.2"}}); err != nil {
+	if err := c.SetTargets(i.ID, []Member{{Address: "127.0.0.1"}, {Address: "127.0.0.2"}}); err != nil {
 		t.Fatal(err)
 	}
 	if i, err = c.Get(i.ID, ""); err != nil || slices.ContainsFunc(i.Members, func(m Seen) bool { return !m.Applied }) {

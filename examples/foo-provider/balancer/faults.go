@@ -37,7 +37,7 @@ var (
 )
 
 // calls lists the methods that support fault injection.
-var calls = []string{"Get", "Ensure", "SetMembers", "Delete"}
+var calls = []string{"Get", "Ensure", "SetTargets", "Delete"}
 
 // SetFaults replaces the injected faults, keyed by method name (Get, Ensure, SetTargets or Delete).
 // A nil map clears them. Hanging calls resume under the new settings.

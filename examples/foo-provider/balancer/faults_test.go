@@ -63,13 +63,13 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 		}
 	}
 	one, two := Member{Address: "127.0.0.1"}, Member{Address: "127.0.0.2"}
-	set(`{"SetMembers":"halves"}`)
-	if err := c.SetMembers(i.ID, []Member{one, two}); !errors.Is(err, errHalf) {
+	set(`{"SetTargets":"halves"}`)
+	if err := c.SetTargets(i.ID, []Member{one, two}); !errors.Is(err, errHalf) {
 		t.Errorf("SetTargets() = %v, want errPartial", err)
 	}
 	members("127.0.0.1:false")
-	set(`{"SetMembers":"forgets","Get":"fails"}`)
-	if err := c.SetMembers(i.ID, []Member{two}); err != nil {
+	set(`{"SetTargets":"forgets","Get":"fails"}`)
+	if err := c.SetTargets(i.ID, []Member{two}); err != nil {
 		t.Errorf("SetTargets() = %v, want nil", err)
 	}
 	if _, err := c.Get(i.ID, ""); !errors.Is(err, errFails) {
@@ -87,9 +87,9 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	}
 	set(`{}`)
 	members("127.0.0.1:false")
-	set(`{"SetMembers":"hangs"}`)
+	set(`{"SetTargets":"hangs"}`)
 	done := make(chan error, 1)
-	go func() { done <- c.SetMembers(i.ID, []Member{two}) }()
+	go func() { done <- c.SetTargets(i.ID, []Member{two}) }()
 	select {
 	case err := <-done:
 		t.Errorf("SetTargets() = %v, want it to hang", err)

@@ -51,12 +51,12 @@ func (p *Provider) Ensure(_ context.Context, w provider.Wanted) (provider.State,
 }
 
 // SetTargets replaces the targets of a load balancer.
-func (p *Provider) SetMembers(_ context.Context, ref provider.Ref, members []provider.Member) error {
+func (p *Provider) SetTargets(_ context.Context, ref provider.Ref, members []provider.Member) error {
 	var all []balancer.Member
 	for _, m := range members {
 		all = append(all, balancer.Member{Address: m.Address, Draining: m.Draining})
 	}
-	return translate(p.Cloud.SetMembers(ref.ID, all))
+	return translate(p.Cloud.SetTargets(ref.ID, all))
 }
 
 // Delete deletes a load balancer immediately, so the next call returns provider.ErrNotFound.

@@ -15,9 +15,9 @@ import (
 
 // Reasons of conditions and events in the tenant cluster.
 const (
-	// ReasonHubRefuses: the hub's API server rejected a write from the agent; give the message to the
+	// ReasonRejectedByHub: the hub's API server rejected a write from the agent; give the message to the
 	// platform team.
-	ReasonHubRefuses = "HubRefuses"
+	ReasonRejectedByHub = "RejectedByHub"
 	// ReasonHubUnreachable: the agent cannot reach the hub and keeps retrying; contact the platform
 	// team if this persists.
 	ReasonHubUnreachable = "HubUnreachable"
@@ -73,21 +73,21 @@ func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Du
 	retry = RejectedRetry
 	switch {
 	case errors.As(err, new(nameConflictError)):
-		p.Reason, p.Message = clusterv1.ReasonNameTaken, err.Error()
+		p.Reason, p.Message = clusterv1.ReasonNameConflict, err.Error()
 		return p, retry, true
 	case apierrors.IsInvalid(err):
 		p.Reason, p.Message = clusterv1.ReasonInvalid, "the load balancer configuration is invalid: "+invalid(err)
 		return p, retry, true
 	case apierrors.IsForbidden(err):
-		p.Reason, p.Message = ReasonHubRefuses, "the Fairlead agent is forbidden to write to the hub cluster; contact the platform team ("+err.Error()+")"
+		p.Reason, p.Message = ReasonRejectedByHub, "the Fairlead agent is forbidden to write to the hub cluster; contact the platform team ("+err.Error()+")"
 	case apierrors.IsUnauthorized(err):
-		p.Reason, p.Message = ReasonHubRefuses, "the hub cluster rejected the Fairlead agent's credentials; get new ones from the platform team and restart the agent"
+		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected the Fairlead agent's credentials; get new ones from the platform team and restart the agent"
 	case unreachable(err):
 		retry = 0
 		p.Reason, p.Message = ReasonHubUnreachable, "the Fairlead agent cannot reach the hub cluster and keeps retrying; contact the platform team if this persists"
 	default:
 		retry = ErrorRetry
-		p.Reason, p.Message = ReasonHubRefuses, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the platform team if this persists ("+err.Error()+")"
+		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the platform team if this persists ("+err.Error()+")"
 	}
 	return p, retry, failing >= ReportDelay
 }

@@ -20,17 +20,17 @@ func NewMetrics(tenant string) *Metrics {
 	m := &Metrics{
 		Registry: prometheus.NewRegistry(),
 		Publish: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fairlead_agent_publish_seconds", Help: "Time from observing a Service without an address to publishing its address.",
+			Name: "fairlead_agent_publish_duration_seconds", Help: "Time from observing a Service without an address to publishing its address.",
 			Buckets: []float64{.02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300},
 		}),
 		Propagation: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "fairlead_agent_propagation_seconds", Help: "Time from observing a new or changed Service to observing that the proxies have applied it.",
+			Name: "fairlead_agent_propagation_duration_seconds", Help: "Time from observing a new or changed Service to observing that the proxies have applied it.",
 			ConstLabels: prometheus.Labels{"tenant": tenant},
 			Buckets:     []float64{.02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300},
 		}, []string{"event"}),
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_agent_writes_total", Help: "Number of API writes by the agent, by cluster, resource and result.",
-		}, []string{"cluster", "what", "result"}),
+		}, []string{"cluster", "resource", "result"}),
 		EventsDropped: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_agent_events_dropped_total", Help: "Number of Kubernetes events that the agent dropped because its queue was full or the write failed.",
 		}),

@@ -63,19 +63,19 @@ func TestHubProblem(t *testing.T) {
 		tell    bool
 	}{
 		{"invalid is reported immediately", apierrors.NewInvalid(clusterv1.GroupVersion.WithKind("LoadBalancer").GroupKind(), "x", nil), 0, clusterv1.ReasonInvalid, RejectedRetry, true},
-		{"briefly forbidden", apierrors.NewForbidden(resource, "x", nil), time.Second, ReasonHubRefuses, RejectedRetry, false},
-		{"forbidden", apierrors.NewForbidden(resource, "x", nil), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
-		{"unauthorized", apierrors.NewUnauthorized("x"), ReportDelay, ReasonHubRefuses, RejectedRetry, true},
+		{"briefly forbidden", apierrors.NewForbidden(resource, "x", nil), time.Second, ReasonRejectedByHub, RejectedRetry, false},
+		{"forbidden", apierrors.NewForbidden(resource, "x", nil), ReportDelay, ReasonRejectedByHub, RejectedRetry, true},
+		{"unauthorized", apierrors.NewUnauthorized("x"), ReportDelay, ReasonRejectedByHub, RejectedRetry, true},
 		{"briefly unreachable", errors.New("refused"), time.Second, ReasonHubUnreachable, 0, false},
 		{"unreachable", errors.New("refused"), ReportDelay, ReasonHubUnreachable, 0, true},
 		{"too many requests", apierrors.NewTooManyRequests("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
 		{"bad gateway", apierrors.NewGenericServerResponse(http.StatusBadGateway, "patch", resource, "x", "", 0, true), ReportDelay, ReasonHubUnreachable, 0, true},
 		{"not ready", apierrors.NewServiceUnavailable("x"), ReportDelay, ReasonHubUnreachable, 0, true},
 		{"too slow", apierrors.NewTimeoutError("x", 1), ReportDelay, ReasonHubUnreachable, 0, true},
-		{"brief webhook failure", apierrors.NewInternalError(errors.New("x")), time.Second, ReasonHubRefuses, ErrorRetry, false},
-		{"persistent webhook failure", apierrors.NewInternalError(errors.New("x")), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
-		{"bad request", apierrors.NewBadRequest("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
-		{"request too large", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonHubRefuses, ErrorRetry, true},
+		{"brief webhook failure", apierrors.NewInternalError(errors.New("x")), time.Second, ReasonRejectedByHub, ErrorRetry, false},
+		{"persistent webhook failure", apierrors.NewInternalError(errors.New("x")), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
+		{"bad request", apierrors.NewBadRequest("x"), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
+		{"request too large", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
 	} {
 		p, retry, tell := hubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
 		if p.Reason != c.reason || retry != c.retry || tell != c.tell || p.Message == "" {

@@ -27,8 +27,8 @@ func (Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone 
 func (Backend) Ensure(_ context.Context, req *backend.Request) (backend.Status, error) {
 	ref := req.Class.Spec.HooksOnly.InfrastructureRef
 	s := backend.Status{
-		Allocated:  backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("the address is assigned by the controller of %s %s", ref.Kind, ref.Name)),
-		Programmed: backend.Met(clusterv1.ReasonManagedElsewhere, fmt.Sprintf("%s %s is managed externally, and Fairlead does not check its status", ref.Kind, ref.Name)),
+		Allocated:  backend.Met(clusterv1.ReasonExternallyManaged, fmt.Sprintf("the address is assigned by the controller of %s %s", ref.Kind, ref.Name)),
+		Programmed: backend.Met(clusterv1.ReasonExternallyManaged, fmt.Sprintf("%s %s is managed externally, and Fairlead does not check its status", ref.Kind, ref.Name)),
 		Ports:      req.PortStatuses(nil),
 	}
 	if e := req.LoadBalancer.Spec.Endpoint; e != nil && e.Host != "" {

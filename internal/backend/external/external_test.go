@@ -24,7 +24,7 @@ func TestALoadBalancerOfOthersIsReady(t *testing.T) {
 		for _, a := range s.Addresses {
 			got += string(a.Type) + " " + a.Value + " " + string(a.Family)
 		}
-		for _, c := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
+		for _, c := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
 			if !meta.IsStatusConditionTrue(s.Conditions, c) {
 				t.Errorf("%q: %+v", host, s.Conditions)
 			}

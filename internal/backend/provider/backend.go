@@ -117,7 +117,7 @@ func (k *Kinds) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1
 	err = k.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 	switch {
 	case apierrors.IsInvalid(err):
-		return &diag.Problem{Reason: clusterv1.ReasonEndpointDiffers, Message: fmt.Sprintf("the provider object's endpoint is not valid for a LoadBalancer; set spec.endpoint manually: %v", err)}, nil
+		return &diag.Problem{Reason: clusterv1.ReasonEndpointMismatch, Message: fmt.Sprintf("the provider object's endpoint is not valid for a LoadBalancer; set spec.endpoint manually: %v", err)}, nil
 	case err != nil:
 		return nil, fmt.Errorf("setting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}

@@ -94,7 +94,7 @@ func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
 	}
 	out := k.state(want, o)
 	if differs != "" && out.Reason == "" {
-		out.Reason, out.Message = clusterv1.ReasonEndpointDiffers, differs
+		out.Reason, out.Message = clusterv1.ReasonEndpointMismatch, differs
 	}
 	if !contract.Endpoint(cluster).Empty() && l.Spec.Role != clusterv1.RoleWorkload {
 		out.Endpoint = clusterv1.Endpoint{} // For a control plane, the Cluster's endpoint takes precedence.
@@ -122,7 +122,7 @@ func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have refe
 	if paused != "" {
 		out.RequeueAfter = later
 		if out.Reason == "" && len(out.Addresses) == 0 {
-			out.Reason, out.Message = clusterv1.ReasonStandsStill, paused
+			out.Reason, out.Message = clusterv1.ReasonReconciliationPaused, paused
 		}
 	}
 	return out, nil
@@ -223,11 +223,11 @@ func (k *Kinds) foreign(l *clusterv1.LoadBalancer, of reference, template *clust
 	by, _, other := owner(o)
 	switch {
 	case other != "":
-		return problem(clusterv1.ReasonProviderObjectOwned, "%s is already controlled by %s; reference an object that has no owner", of.text(l.Namespace), other)
+		return problem(clusterv1.ReasonProviderObjectConflict, "%s is already controlled by %s; reference an object that has no owner", of.text(l.Namespace), other)
 	case by != "" && by != l.Name:
-		return problem(clusterv1.ReasonProviderObjectOwned, "%s is already owned by LoadBalancer %s; reference an object that has no owner", of.text(l.Namespace), by)
+		return problem(clusterv1.ReasonProviderObjectConflict, "%s is already owned by LoadBalancer %s; reference an object that has no owner", of.text(l.Namespace), by)
 	case by == "" && template != nil && !hasAnnotation(o, v1alpha1.AnnotationTemplate):
-		return problem(clusterv1.ReasonProviderObjectOwned, "%s already exists and was not created for this LoadBalancer; rename one of them, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", of.text(l.Namespace))
+		return problem(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; rename one of them, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", of.text(l.Namespace))
 	}
 	return nil
 }

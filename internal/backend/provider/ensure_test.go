@@ -105,7 +105,7 @@ func TestTurningToAnotherObject(t *testing.T) {
 	refer(l, "none")
 	ensure("missing replacement", "192.0.2.1", clusterv1.ReasonProviderObjectNotFound, "FooLoadBalancer shop/none not found")
 	refer(l, "taken")
-	ensure("replacement has an owner", "192.0.2.1", clusterv1.ReasonProviderObjectOwned, "is already owned by LoadBalancer db")
+	ensure("replacement has an owner", "192.0.2.1", clusterv1.ReasonProviderObjectConflict, "is already owned by LoadBalancer db")
 	l.Spec.InfrastructureRef.Kind = "Bar"
 	ensure("replacement's CRD is missing", "192.0.2.1", clusterv1.ReasonProviderNotInstalled, "the CRD for Bar")
 	refer(l, "b")

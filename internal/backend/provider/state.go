@@ -125,8 +125,8 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 		out.Reason, out.Message = reasonOf(ready.Reason), fmt.Sprintf("%s reports %s: %s", name, ready.Reason, strings.TrimSuffix(ready.Message, "."))
 	case len(out.Addresses) == 0:
 		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, name+" is ready but has no endpoint yet"
-	case all[contract.ConditionMatchesConfig].Reason == contract.ReasonEndpointDiffers:
-		out.Reason, out.Message = clusterv1.ReasonEndpointDiffers, fmt.Sprintf("%s reports: %s", name, strings.TrimSuffix(all[contract.ConditionMatchesConfig].Message, "."))
+	case all[contract.ConditionMatchesConfig].Reason == contract.ReasonEndpointMismatch:
+		out.Reason, out.Message = clusterv1.ReasonEndpointMismatch, fmt.Sprintf("%s reports: %s", name, strings.TrimSuffix(all[contract.ConditionMatchesConfig].Message, "."))
 	}
 	switch degraded := all[contract.ConditionDegraded]; {
 	case late != "":
@@ -141,7 +141,7 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 // ProviderNotReady otherwise.
 func reasonOf(theirs string) string {
 	switch theirs {
-	case contract.ReasonPending, contract.ReasonEndpointNotPushed, contract.ReasonDeleting, contract.ReasonPaused, contract.ReasonNoLoadBalancer:
+	case contract.ReasonPending, contract.ReasonEndpointNotPropagated, contract.ReasonDeleting, contract.ReasonPaused, contract.ReasonNoLoadBalancer:
 		return clusterv1.ReasonWaitingForProvider
 	}
 	return clusterv1.ReasonProviderNotReady

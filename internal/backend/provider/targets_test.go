@@ -25,7 +25,7 @@ func (s saying) Members(context.Context, *clusterv1.LoadBalancer, *v1alpha1.Load
 
 func TestWhatAProviderSees(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
-		ObjectMeta: metav1.ObjectMeta{Name: "web-members-0", UID: "g", Generation: 7},
+		ObjectMeta: metav1.ObjectMeta{Name: "web-targets-0", UID: "g", Generation: 7},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "1", Addresses: []string{"10.0.0.1"}}, {Name: "b", UID: "2", Addresses: []string{"10.0.0.2"}, State: v1alpha1.TargetDraining}}},
 	}
 	status := func(generation int64, targets ...clusterv1.TargetStatus) *contract.Status {

@@ -16,10 +16,10 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "fairlead_grant_failures_total", Help: "Number of failed address allocation attempts, by reason.",
+			Name: "fairlead_address_allocation_failures_total", Help: "Number of failed address allocation attempts, by reason.",
 		}, []string{"reason"}),
 		grantSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fairlead_grant_seconds", Help: "Time in seconds to allocate and store the addresses of a LoadBalancer.",
+			Name: "fairlead_address_allocation_duration_seconds", Help: "Time in seconds to allocate and store the addresses of a LoadBalancer.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 		}),
 	}

@@ -43,7 +43,7 @@ func (f facts) status() backend.Status {
 	}
 	s.Addresses = append(s.Addresses, f.hosts...)
 	if len(f.grant.Held) > 0 && !f.grant.Short {
-		s.Allocated = backend.Met(clusterv1.ReasonAddressGranted, grantedText(f.grant))
+		s.Allocated = backend.Met(clusterv1.ReasonAddressAllocated, grantedText(f.grant))
 	}
 	s.Programmed = judgeProgrammed(f, s.Ports)
 	return s

@@ -88,44 +88,44 @@ func TestDescribe(t *testing.T) {
 		facts facts
 		want  string
 	}{
-		"healthy":                               {plain(), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
-		"waiting":                               {plain(onWait), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
-		"starting":                              {plain(func(f *facts) { f.programmed = ack.Programmed{Starting: []string{"edge-1"}} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
-		"all proxies unreachable":               {plain(func(f *facts) { f.programmed = ack.Programmed{Silent: []string{"edge-1"}} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NoProxies Ready=False/NoProxies Degraded=False/AsExpected"},
-		"no address":                            {plain(noGrant), "Accepted=True/Accepted AddressGranted=False/PoolExhausted Programmed=False/Pending Ready=False/PoolExhausted Degraded=False/AsExpected"},
-		"LoadBalancer rejected":                 {plain(noGrant, problem(0, lb.Refused, clusterv1.ReasonClassNotFound)), "Accepted=False/ClassNotFound AddressGranted=False/Pending Programmed=False/Pending Ready=False/ClassNotFound Degraded=False/AsExpected TCP/80=ClassNotFound TCP/443=ClassNotFound"},
-		"every port rejected":                   {plain(noGrant, problem(80, lb.Refused, "NotSupported"), problem(443, lb.Refused, "NotSupported")), "Accepted=False/NotSupported AddressGranted=False/Pending Programmed=False/Pending Ready=False/NotSupported Degraded=False/AsExpected TCP/80=NotSupported TCP/443=NotSupported"},
-		"one port rejected":                     {plain(problem(80, lb.Refused, "NotSupported")), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/80=NotSupported"},
-		"one not bound":                         {plain(refusedBy(ack.Problem{Protocol: "TCP", Port: 80, Reason: "PortNotPermitted"})), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/80=PortNotPermitted"},
-		"none bound":                            {plain(refusedBy(ack.Problem{Reason: "AddressNotLocal"})), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=AddressNotLocal TCP/443=AddressNotLocal"},
-		"all ports fail after being programmed": {plain(refusedBy(ack.Problem{Reason: "PortInUse"}), func(f *facts) { f.kept = true }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotServed TCP/80=PortInUse TCP/443=PortInUse"},
-		"stays programmed without proxies":      {plain(func(f *facts) { f.kept, f.programmed = true, ack.Programmed{} }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
-		"suspended keeps its address":           {plain(problem(0, lb.Refused, clusterv1.ReasonSuspended)), "Accepted=False/Suspended AddressGranted=True/AddressGranted Programmed=False/Pending Ready=False/Suspended Degraded=False/AsExpected TCP/80=Suspended TCP/443=Suspended"},
+		"healthy":                               {plain(), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"waiting":                               {plain(onWait), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
+		"starting":                              {plain(func(f *facts) { f.programmed = ack.Programmed{Starting: []string{"edge-1"}} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/WaitingForProxies Ready=False/WaitingForProxies Degraded=False/AsExpected"},
+		"all proxies unreachable":               {plain(func(f *facts) { f.programmed = ack.Programmed{Silent: []string{"edge-1"}} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NoProxies Ready=False/NoProxies Degraded=False/AsExpected"},
+		"no address":                            {plain(noGrant), "Accepted=True/Accepted AddressAllocated=False/PoolExhausted Programmed=False/Pending Ready=False/PoolExhausted Degraded=False/AsExpected"},
+		"LoadBalancer rejected":                 {plain(noGrant, problem(0, lb.Refused, clusterv1.ReasonClassNotFound)), "Accepted=False/ClassNotFound AddressAllocated=False/Pending Programmed=False/Pending Ready=False/ClassNotFound Degraded=False/AsExpected TCP/80=ClassNotFound TCP/443=ClassNotFound"},
+		"every port rejected":                   {plain(noGrant, problem(80, lb.Refused, "NotSupported"), problem(443, lb.Refused, "NotSupported")), "Accepted=False/NotSupported AddressAllocated=False/Pending Programmed=False/Pending Ready=False/NotSupported Degraded=False/AsExpected TCP/80=NotSupported TCP/443=NotSupported"},
+		"one port rejected":                     {plain(problem(80, lb.Refused, "NotSupported")), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/80=NotSupported"},
+		"one not bound":                         {plain(refusedBy(ack.Problem{Protocol: "TCP", Port: 80, Reason: "PortNotPermitted"})), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/80=PortNotPermitted"},
+		"none bound":                            {plain(refusedBy(ack.Problem{Reason: "AddressNotLocal"})), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=AddressNotLocal TCP/443=AddressNotLocal"},
+		"all ports fail after being programmed": {plain(refusedBy(ack.Problem{Reason: "PortInUse"}), func(f *facts) { f.kept = true }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotServed TCP/80=PortInUse TCP/443=PortInUse"},
+		"stays programmed without proxies":      {plain(func(f *facts) { f.kept, f.programmed = true, ack.Programmed{} }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"suspended keeps its address":           {plain(problem(0, lb.Refused, clusterv1.ReasonSuspended)), "Accepted=False/Suspended AddressAllocated=True/AddressAllocated Programmed=False/Pending Ready=False/Suspended Degraded=False/AsExpected TCP/80=Suspended TCP/443=Suspended"},
 		"setting ignored by a proxy": {plain(func(f *facts) {
-			f.programmed.Without = []ack.Problem{{Field: "spec.proxy.clientAddress", Reason: "NotSupported", Message: "cannot preserve the source IP"}}
-		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
-		"setting ignored by validation": {plain(problem(0, lb.ServedWithout, "NotSupported")), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
-		"no targets":                    {plain(func(f *facts) { f.Groups = nil }), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/NoTargets"},
-		"all ports allocated":           {plain(granted(80, 443)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
-		"one port in use":               {plain(granted(80)), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/PartlyServed TCP/443=PortInUse"},
-		"every port in use":             {plain(granted()), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=PortInUse TCP/443=PortInUse"},
+			f.programmed.Without = []ack.Problem{{Field: "spec.proxy.sourceIP", Reason: "NotSupported", Message: "cannot preserve the source IP"}}
+		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
+		"setting ignored by validation": {plain(problem(0, lb.ServedWithout, "NotSupported")), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NotSupported"},
+		"no targets":                    {plain(func(f *facts) { f.Groups = nil }), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/NoTargets"},
+		"all ports allocated":           {plain(granted(80, 443)), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected"},
+		"one port in use":               {plain(granted(80)), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/PartiallyServed TCP/443=PortInUse"},
+		"every port in use":             {plain(granted()), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=False/NotServed Ready=False/NotServed Degraded=False/AsExpected TCP/80=PortInUse TCP/443=PortInUse"},
 		"no target allowed": {plain(func(f *facts) {
 			f.Unusable = &diag.Problem{Reason: clusterv1.ReasonTargetNotAllowed, Message: "no target is allowed"}
-		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/TargetNotAllowed"},
+		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/TargetNotAllowed"},
 		"a required family is missing": {plain(func(f *facts) {
 			f.grant.Short, f.grant.Reason, f.grant.Message = true, clusterv1.ReasonFamilyNotInPool, "The pool has none: extend it."
-		}), "Accepted=True/Accepted AddressGranted=False/FamilyNotInPool Programmed=True/Programmed Ready=False/FamilyNotInPool Degraded=True/FamilyNotInPool"},
+		}), "Accepted=True/Accepted AddressAllocated=False/FamilyNotInPool Programmed=True/Programmed Ready=False/FamilyNotInPool Degraded=True/FamilyNotInPool"},
 		"endpoint not published": {
 			plain(published(metav1.ConditionFalse, clusterv1.ReasonEndpointConflict)),
-			"EndpointPublished=False/EndpointConflict Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=False/EndpointConflict Degraded=False/AsExpected",
+			"EndpointPublished=False/EndpointConflict Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=False/EndpointConflict Degraded=False/AsExpected",
 		},
 		"not the primary endpoint": {
 			plain(published(metav1.ConditionFalse, clusterv1.ReasonNotPrimary)),
-			"EndpointPublished=False/NotPrimary Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected",
+			"EndpointPublished=False/NotPrimary Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=False/AsExpected",
 		},
 		"requested address in use": {plain(func(f *facts) {
 			f.grant.Reason, f.grant.Message = clusterv1.ReasonAddressInUse, "The address is in use."
-		}), "Accepted=True/Accepted AddressGranted=True/AddressGranted Programmed=True/Programmed Ready=True/Ready Degraded=True/AddressInUse"},
+		}), "Accepted=True/Accepted AddressAllocated=True/AddressAllocated Programmed=True/Programmed Ready=True/Ready Degraded=True/AddressInUse"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := describe(c.facts)

@@ -14,7 +14,7 @@ import (
 // If a pool has no proxies in this hub, proxies that use a previous hub may still send traffic.
 func TestAPoolWithoutProxiesProvesNothing(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", Generation: 7, ResourceVersion: "7"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},
 		Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{
 			{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}, {Name: "b", UID: "b", Addresses: []string{"10.0.0.2"}},
 		}},

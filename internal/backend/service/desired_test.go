@@ -83,7 +83,7 @@ func TestTheServiceOfALoadBalancer(t *testing.T) {
 	w.LoadBalancer.Spec.Ports = append(w.LoadBalancer.Spec.Ports[1:], w.LoadBalancer.Spec.Ports[0])
 	n := w.into(s)
 	if n.Spec.Ports[1].NodePort != 31000 || n.Spec.ClusterIP != "10.96.0.7" || len(n.Finalizers) != 1 || n.Spec.Selector != nil ||
-		fmt.Sprint(n.Labels) != "map[fairlead.dev/for:web]" || fmt.Sprint(slices.Sorted(maps.Keys(n.Annotations))) != "[b fairlead.dev/class-keys theirs]" || n.Annotations["b"] != "3" {
+		fmt.Sprint(n.Labels) != "map[fairlead.dev/loadbalancer-name:web]" || fmt.Sprint(slices.Sorted(maps.Keys(n.Annotations))) != "[b fairlead.dev/class-keys theirs]" || n.Annotations["b"] != "3" {
 		t.Errorf("%+v %+v", n.ObjectMeta, n.Spec)
 	}
 }

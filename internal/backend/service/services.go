@@ -239,7 +239,7 @@ func (s *Services) foreign(ref ipam.Ref, have *corev1.Service) *trouble {
 	s.taken[ref] = struct{}{}
 	s.mu.Unlock()
 	return &trouble{
-		reason: clusterv1.ReasonNameTaken, again: later, foreign: true,
+		reason: clusterv1.ReasonNameConflict, again: later, foreign: true,
 		message: fmt.Sprintf("an unrelated Service %s/%s already exists in the hub; use another name, or ask the hub's operator to rename that Service", have.Namespace, have.Name),
 	}
 }

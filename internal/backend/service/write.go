@@ -17,7 +17,7 @@ import (
 // other errors so that they are retried.
 func refusedBy(err error, doing string, o client.Object) (*trouble, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return &trouble{reason: clusterv1.ReasonServiceRefused, again: later, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", doing, o.GetNamespace(), o.GetName(), err)}, nil
+		return &trouble{reason: clusterv1.ReasonServiceRejected, again: later, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", doing, o.GetNamespace(), o.GetName(), err)}, nil
 	}
 	return nil, fmt.Errorf("%s %T %s/%s: %w", doing, o, o.GetNamespace(), o.GetName(), err)
 }

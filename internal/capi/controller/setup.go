@@ -75,7 +75,7 @@ func add(m *setup.Manager, o Options, who contract.Who, hub RemoteHub) (queue *k
 		case clusterendpoint.Name:
 			err = clusterendpoint.New(clusterendpoint.Options{
 				Logger: log, Client: m.Client, Reader: reader, Kinds: kinds, Who: who, Elsewhere: hub,
-				Events: setup.Recorder[*unstructured.Unstructured](m, "Make"),
+				Events: setup.Recorder[*unstructured.Unstructured](m, "Create"),
 			}).SetupWithManager(m)
 		case externalcontrolplane.Name:
 			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Kinds: kinds, Who: who}).SetupWithManager(m)

@@ -19,11 +19,11 @@ const (
 	ReasonNotPrimary = "NotPrimary"
 	// ReasonEndpointIncomplete: the endpoint has only a host or only a port. Set both or neither.
 	ReasonEndpointIncomplete = "EndpointIncomplete"
-	// ReasonInfraCompetes: the InfraCluster creates its own endpoint. Disable that with the field
+	// ReasonInfraManagesEndpoint: the InfraCluster creates its own endpoint. Disable that with the field
 	// named in the message.
-	ReasonInfraCompetes = "InfraCompetes"
-	// ReasonInfraDiffers: the InfraCluster and the Cluster have different endpoints. Make them match.
-	ReasonInfraDiffers = "InfraDiffers"
+	ReasonInfraManagesEndpoint = "InfraManagesEndpoint"
+	// ReasonInfraEndpointMismatch: the InfraCluster and the Cluster have different endpoints. Make them match.
+	ReasonInfraEndpointMismatch = "InfraEndpointMismatch"
 	// ReasonLBMatchesConfig: the external load balancer already exists, and its endpoint differs from
 	// the LoadBalancer's. Make them match.
 	ReasonLBMatchesConfig = "LBMatchesConfig"
@@ -273,12 +273,12 @@ func (f *Facts) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 	missing := push.Missing(i.Spec)
 	switch {
 	case push.Policy == Competes:
-		p.problemOf(FromInfraCluster, ReasonInfraCompetes, "%s %s always creates its own load balancer and endpoint: use %s as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
+		p.problemOf(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint: use %s as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
 	case push.Policy != Tell || i.Endpoint.Same(value):
 	case len(missing) > 0:
-		p.problemOf(FromInfraCluster, ReasonInfraCompetes, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
+		p.problemOf(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
 	case i.Endpoint.Whole():
-		p.problemOf(FromInfraCluster, ReasonInfraDiffers, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
+		p.problemOf(FromInfraCluster, ReasonInfraEndpointMismatch, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
 	case p.Cluster.Empty(): // Update the Cluster first, or Cluster API copies the InfraCluster's endpoint to it.
 		p.InfraCluster = value
 	}

@@ -32,20 +32,20 @@ func States() []State {
 const (
 	// ReasonNoAddress: the Machine or Node has no usable address. Check spec.addressTypes.
 	ReasonNoAddress = "NoAddress"
-	// ReasonHookFirst: the target will be added once its Machine has the deletion hook.
-	ReasonHookFirst = "HookFirst"
-	// ReasonNotChecked: no proxy has reported a health check result for the target yet.
-	ReasonNotChecked = "NotChecked"
-	// ReasonFailsCheck: the target fails its health check. Check the server on the target, or fix
+	// ReasonWaitingForHook: the target will be added once its Machine has the deletion hook.
+	ReasonWaitingForHook = "WaitingForHook"
+	// ReasonHealthCheckPending: no proxy has reported a health check result for the target yet.
+	ReasonHealthCheckPending = "HealthCheckPending"
+	// ReasonHealthCheckFailed: the target fails its health check. Check the server on the target, or fix
 	// spec.healthCheck.
-	ReasonFailsCheck = "FailsCheck"
-	// ReasonPartlySeen: only some proxies report the target as healthy. Check that all proxies can
+	ReasonHealthCheckFailed = "HealthCheckFailed"
+	// ReasonPartiallyHealthy: only some proxies report the target as healthy. Check that all proxies can
 	// reach it.
-	ReasonPartlySeen = "PartlySeen"
+	ReasonPartiallyHealthy = "PartiallyHealthy"
 	// ReasonNoProxies: no live proxy is reporting the target's health.
 	ReasonNoProxies = "NoProxies"
-	// ReasonLastActive: the drain is postponed because this is the last active target.
-	ReasonLastActive = "LastActive"
+	// ReasonLastActiveTarget: the drain is postponed because this is the last active target.
+	ReasonLastActiveTarget = "LastActiveTarget"
 	// ReasonDraining: the proxies named in the message may still send traffic to the target or have
 	// open connections to it.
 	ReasonDraining = "Draining"
@@ -53,8 +53,8 @@ const (
 	ReasonUpdating = "Updating"
 	// ReasonScalingDown: the cluster autoscaler is about to delete the target's Node.
 	ReasonScalingDown = "ScalingDown"
-	// ReasonMaxWaitPassed: maxWait elapsed before all proxies had drained the target.
-	ReasonMaxWaitPassed = "MaxWaitPassed"
+	// ReasonMaxWaitExceeded: maxWait elapsed before all proxies had drained the target.
+	ReasonMaxWaitExceeded = "MaxWaitExceeded"
 	// ReasonFrozen: changes to the target are suspended. The message gives the cause.
 	ReasonFrozen = "Frozen"
 )
@@ -237,7 +237,7 @@ func decide(l LoadBalancer, m *Member, s stand) Decision {
 	if d.Want == v1alpha1.TargetServing && m.Placed != d.Want && l.Hooked && !m.Hook {
 		// Add the hook first. A Machine with neither a hook nor a TargetGroup entry is assumed to have
 		// never received traffic.
-		d.Want, d.Reason, d.Message = m.Placed, ReasonHookFirst, "the target will be added once its Machine has the deletion hook"
+		d.Want, d.Reason, d.Message = m.Placed, ReasonWaitingForHook, "the target will be added once its Machine has the deletion hook"
 	}
 	return d
 }
@@ -246,13 +246,13 @@ func decide(l LoadBalancer, m *Member, s stand) Decision {
 func (m *Member) leave(l LoadBalancer, s stand) Decision {
 	if m.unclear(l) {
 		return Decision{
-			State: Removing, Want: m.Placed, Reason: ReasonNotChecked,
+			State: Removing, Want: m.Placed, Reason: ReasonHealthCheckPending,
 			Message: fmt.Sprintf("the Machine failed its MachineHealthCheck; waiting up to %s for a load balancer health check result before removing it", l.wordWait()),
 		}
 	}
 	if m.Deleting && !l.Leaving && !l.ClusterLeaving && m.serves() && s.active == 0 && s.coming > 0 && m.Waited < l.MaxWait/2 {
 		return Decision{
-			State: Removing, Want: m.Placed, Reason: ReasonLastActive,
+			State: Removing, Want: m.Placed, Reason: ReasonLastActiveTarget,
 			Message: fmt.Sprintf("the last active target keeps serving for up to %s, until another target becomes active", l.MaxWait/2),
 		}
 	}
@@ -269,7 +269,7 @@ func (m *Member) inferred(l LoadBalancer, s stand) Decision {
 	if s.active == 0 {
 		d := m.serve()
 		if d.State == Active {
-			d.Reason, d.Message = ReasonLastActive, "the target keeps serving because no other target is active, although "+m.Cause.text()
+			d.Reason, d.Message = ReasonLastActiveTarget, "the target keeps serving because no other target is active, although "+m.Cause.text()
 		}
 		return d
 	}
@@ -320,7 +320,7 @@ func (m *Member) serve() Decision {
 	d := Decision{State: Adding, Want: v1alpha1.TargetServing}
 	known := m.Was == Active || m.Was == Unhealthy
 	if m.Placed != v1alpha1.TargetServing {
-		d.Reason, d.Message = ReasonNotChecked, "the target is not receiving traffic yet"
+		d.Reason, d.Message = ReasonHealthCheckPending, "the target is not receiving traffic yet"
 		return d
 	}
 	v := &m.Sight
@@ -328,16 +328,16 @@ func (m *Member) serve() Decision {
 	case v.Healthy > 0:
 		d.State = Active
 		if v.Healthy < v.Live {
-			d.Reason = ReasonPartlySeen
+			d.Reason = ReasonPartiallyHealthy
 			d.Message = fmt.Sprintf("%d of %d live proxies report the target as healthy, and %d as unhealthy", v.Healthy, v.Live, v.Unhealthy)
 		}
 	case v.By != "" && v.Live == 0:
-		d.Reason, d.Message = ReasonNotChecked, fmt.Sprintf("%s has not reported the target's health yet", v.By)
+		d.Reason, d.Message = ReasonHealthCheckPending, fmt.Sprintf("%s has not reported the target's health yet", v.By)
 		if known {
 			d.State = m.Was
 		}
 	case v.By != "" && v.Unhealthy > 0:
-		d.Reason, d.Message = ReasonFailsCheck, fmt.Sprintf("reported unhealthy by %s: %s", v.By, v.Why)
+		d.Reason, d.Message = ReasonHealthCheckFailed, fmt.Sprintf("reported unhealthy by %s: %s", v.By, v.Why)
 		if known {
 			d.State = Unhealthy
 		}
@@ -347,12 +347,12 @@ func (m *Member) serve() Decision {
 			d.State = m.Was
 		}
 	case v.Unhealthy > 0:
-		d.Reason, d.Message = ReasonFailsCheck, fmt.Sprintf("reported unhealthy by %d of %d live proxies: %s", v.Unhealthy, v.Live, v.Why)
+		d.Reason, d.Message = ReasonHealthCheckFailed, fmt.Sprintf("reported unhealthy by %d of %d live proxies: %s", v.Unhealthy, v.Live, v.Why)
 		if known {
 			d.State = Unhealthy
 		}
 	default:
-		d.Reason, d.Message = ReasonNotChecked, "waiting for a health check result"
+		d.Reason, d.Message = ReasonHealthCheckPending, "waiting for a health check result"
 		if !m.Addressed {
 			d.Reason, d.Message = ReasonNoAddress, "the target no longer has a usable address"
 		}
@@ -375,7 +375,7 @@ func (m *Member) hook(l LoadBalancer, d *Decision) bool {
 		return false
 	case m.Placed != v1alpha1.TargetServing && m.Waited >= l.MaxWait && (l.Release || !m.Selected):
 		if d.State == Removing {
-			d.Reason, d.Message = ReasonMaxWaitPassed, fmt.Sprintf("Machine deletion is no longer blocked because maxWait (%s) has elapsed; %s", l.MaxWait, d.Message)
+			d.Reason, d.Message = ReasonMaxWaitExceeded, fmt.Sprintf("Machine deletion is no longer blocked because maxWait (%s) has elapsed; %s", l.MaxWait, d.Message)
 		}
 		return false
 	}

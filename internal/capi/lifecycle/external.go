@@ -12,11 +12,11 @@ import (
 const (
 	// DesiredStatePrefix is for the Machine's desired state, Serving or Draining. Only the manager
 	// writes this annotation.
-	WantedPrefix = "wanted.fairlead.dev/"
+	WantedPrefix = "desired-state.fairlead.dev/"
 	// ObservedStatePrefix is for an ObservedState, optionally followed by a colon and a message. The
 	// external controller writes this annotation, and the manager removes it whenever the desired
 	// state changes.
-	AnswerPrefix = "answer.fairlead.dev/"
+	AnswerPrefix = "observed-state.fairlead.dev/"
 )
 
 // ObservedState is a Machine's state as reported by an external load balancer controller. Unknown

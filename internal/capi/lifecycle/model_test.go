@@ -113,7 +113,7 @@ func (w *world) decide() []Decision {
 			w.breach("%s gets a hook while it is being deleted", m.Name)
 		}
 		inferred := m.Cause != NoCause && m.Selected && !m.Deleting && !m.Disabled && !w.l.Leaving
-		if inferred && d.Want == draining && d.Reason != ReasonHookFirst && w.l.Frozen == "" && !slices.ContainsFunc(w.machines, func(o *machine) bool {
+		if inferred && d.Want == draining && d.Reason != ReasonWaitingForHook && w.l.Frozen == "" && !slices.ContainsFunc(w.machines, func(o *machine) bool {
 			return o != m && o.exists && o.serves() && o.Selected && !o.Deleting && !o.Disabled && o.Cause == NoCause
 		}) {
 			w.breach("%s is drained for %s although no other target is active", m.Name, m.Cause)

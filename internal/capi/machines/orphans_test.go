@@ -31,7 +31,7 @@ func TestMissing(t *testing.T) {
 	} {
 		f := facts(of("1"), of("2"))
 		c.change(&f)
-		if why := Missing(f); (why != "") != c.missing || c.missing && !strings.Contains(why, "api-members-0") {
+		if why := Missing(f); (why != "") != c.missing || c.missing && !strings.Contains(why, "api-targets-0") {
 			t.Errorf("%s: %q", name, why)
 		}
 	}

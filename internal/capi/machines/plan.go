@@ -88,7 +88,7 @@ func (m *Member) Unsettled() bool {
 	case lifecycle.Adding, lifecycle.Unhealthy, lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
 		return true
 	}
-	return m.Reason == lifecycle.ReasonPartlySeen || m.Reason == lifecycle.ReasonLastActive
+	return m.Reason == lifecycle.ReasonPartiallyHealthy || m.Reason == lifecycle.ReasonLastActiveTarget
 }
 
 // Plan is the desired state of a LoadBalancer's targets and TargetGroups.
@@ -299,16 +299,16 @@ func SameTargets(a, b []v1alpha1.Target) bool {
 
 // GroupName returns the name of a LoadBalancer's generated TargetGroup with the given number.
 func GroupName(loadBalancer string, number int) string {
-	return fmt.Sprintf("%s-members-%d", loadBalancer, number)
+	return fmt.Sprintf("%s-targets-%d", loadBalancer, number)
 }
 
 // ParseGroupName is the inverse of GroupName. It returns false for any other name.
 func GroupOf(name string) (loadBalancer string, number int, ok bool) {
-	i := strings.LastIndex(name, "-members-")
+	i := strings.LastIndex(name, "-targets-")
 	if i <= 0 {
 		return "", 0, false
 	}
-	number, err := strconv.Atoi(name[i+len("-members-"):])
+	number, err := strconv.Atoi(name[i+len("-targets-"):])
 	if err != nil || number < 0 || number > 1000 || GroupName(name[:i], number) != name {
 		return "", 0, false
 	}

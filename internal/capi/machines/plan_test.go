@@ -173,7 +173,7 @@ func TestAMachineIsForgotten(t *testing.T) {
 
 func TestGroupNames(t *testing.T) {
 	for name, want := range map[string]string{
-		"api-members-0": "api 0", "a-members-1-members-12": "a-members-1 12", "api-members-01": "", "api-members--1": "", "-members-0": "", "nodes-0": "", "api-members-x": "",
+		"api-targets-0": "api 0", "a-targets-1-targets-12": "a-targets-1 12", "api-targets-01": "", "api-targets--1": "", "-targets-0": "", "nodes-0": "", "api-targets-x": "",
 	} {
 		got := ""
 		if lb, number, ok := GroupOf(name); ok {

@@ -42,7 +42,7 @@ func TestNamesInTheHub(t *testing.T) {
 			t.Errorf("Origin(%s) succeeded although the name does not match the annotation", o.GetName())
 		}
 	}
-	local := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api-members-2", Labels: map[string]string{v1alpha1.LabelFor: "api", v1alpha1.LabelGeneratedFrom: FromMachine}}}
+	local := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api-targets-2", Labels: map[string]string{v1alpha1.LabelFor: "api", v1alpha1.LabelGeneratedFrom: FromMachine}}}
 	if got, n, ok := Local(local); !ok || n != 2 || got != of {
 		t.Errorf("%v, %d, %v", got, n, ok)
 	}
@@ -118,7 +118,7 @@ func TestAddressesStay(t *testing.T) {
 	have := &clusterv1.LoadBalancer{}
 	wished := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Addresses: []string{"192.0.2.7"}}}
 	refused := wished.DeepCopy()
-	refused.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressGranted, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse}}
+	refused.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse}}
 	named := api()
 	named.Spec.Addresses = []string{"192.0.2.9"}
 	for name, c := range map[string]struct {
@@ -137,7 +137,7 @@ func TestAddressesStay(t *testing.T) {
 // Stale conditions from the hub must not be attributed to the current local generation.
 func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
 	l := api()
-	l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionTargetsFollowed, Status: metav1.ConditionTrue, Reason: "AsExpected", ObservedGeneration: 4}}
+	l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: "AsExpected", ObservedGeneration: 4}}
 	l.Status.Members = "1/1"
 	have := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9}}
 	have.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}}
@@ -153,7 +153,7 @@ func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
 		return c.ObservedGeneration
 	}
 	s := Status(l, have, true, "LoadBalancer x of the hub", nil)
-	if generation(s, "Programmed") != 4 || generation(s, "Ready") != 0 || generation(s, "Mirrored") != 4 || generation(s, "TargetsFollowed") != 4 {
+	if generation(s, "Programmed") != 4 || generation(s, "Ready") != 0 || generation(s, "Mirrored") != 4 || generation(s, "TargetsSynced") != 4 {
 		t.Errorf("%+v", s.Conditions)
 	}
 	if len(s.Addresses) != 1 || s.Members != "1/1" || s.TargetKind != "Machine.cluster.x-k8s.io" || s.TargetSelector == "" || !Served(have) {

@@ -13,7 +13,7 @@ import (
 
 // mirroredConditions are the condition types that are copied from the hub.
 var told = []string{
-	clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed, clusterv1.ConditionReady, clusterv1.ConditionDegraded,
+	clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady, clusterv1.ConditionDegraded,
 }
 
 // Status returns the status of l merged with that of hubCopy, which may be nil. inSync is true if
@@ -60,7 +60,7 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *d
 // paused.
 func StandsStill(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
 	s := *l.Status.DeepCopy()
-	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonStandsStill, diag.Sentence(why))
+	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused, diag.Sentence(why))
 	return s.Conditions
 }
 

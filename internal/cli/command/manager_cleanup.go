@@ -13,7 +13,7 @@ import (
 func NewManagerCleanup() *cobra.Command {
 	o, leave := hubFlags{}, cli.LeaveOptions{}
 	c := &cobra.Command{
-		Use:   "leave",
+		Use:   "cleanup",
 		Short: "Remove the manager's hooks and annotations from Machines and Nodes",
 		Long: `Remove the manager's deletion hooks, status annotations and labels from all Cluster API Machines,
 and its status annotations from the hub's Nodes.
@@ -24,15 +24,15 @@ keep serving, but Machines are no longer drained before deletion.
 
 Stop all managers first, or they revert the cleanup. The command fails while a manager holds the
 leader Lease, unless you use --force. It may not detect a manager that runs without leader election.
-Paused Machines and Machines of paused Clusters are skipped unless you use --paused.
+Paused Machines and Machines of paused Clusters are skipped unless you use --include-paused.
 It is safe to run the command repeatedly.
 
 Exit codes:
   0  the cleanup or dry run succeeded
   1  the cleanup was rejected or is incomplete
   2  usage, connection or permission error`,
-		Example: `  fairlead manager leave --kubeconfig hub.kubeconfig --dry-run
-  fairlead manager leave --kubeconfig hub.kubeconfig -o json | jq -r '.machines[] | select(.state == "Left") | .name'`,
+		Example: `  fairlead manager cleanup --kubeconfig hub.kubeconfig --dry-run
+  fairlead manager cleanup --kubeconfig hub.kubeconfig -o json | jq -r '.machines[] | select(.state == "Incomplete") | .name'`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -60,6 +60,6 @@ Exit codes:
 	f := c.Flags()
 	f.BoolVar(&leave.DryRun, "dry-run", false, "print what would be removed without changing anything")
 	f.BoolVar(&leave.Force, "force", false, "skip the check for a running manager")
-	f.BoolVar(&leave.Paused, "paused", false, "also clean up Machines if they or their Cluster are paused or being moved")
+	f.BoolVar(&leave.Paused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or being moved")
 	return asks(c)
 }

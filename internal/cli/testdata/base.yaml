@@ -5,7 +5,7 @@ metadata: {name: public, generation: 1}
 spec: {ranges: [192.0.2.0/29]}
 status:
   free: 7
-  granted: 1
+  allocated: 1
   conditions: [{type: Ready, status: "True", reason: Ready, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}]
 ---
 apiVersion: fairlead.dev/v1alpha1
@@ -27,7 +27,7 @@ status:
 apiVersion: fairlead.dev/v1alpha1
 kind: Address
 metadata: {name: 192.0.2.1, uid: addr-1, resourceVersion: "101"}
-spec: {address: 192.0.2.1, pool: public, proxyPool: edge, phase: Granted, holders: [{namespace: prod-eu, name: web-qkz232oqbt, ports: [TCP/80]}]}
+spec: {address: 192.0.2.1, pool: public, proxyPool: edge, phase: Allocated, holders: [{namespace: prod-eu, name: web-qkz232oqbt, ports: [TCP/80]}]}
 ---
 apiVersion: cluster.x-k8s.io/v1beta1
 kind: LoadBalancer
@@ -46,7 +46,7 @@ status:
   ports: [{port: 80, protocol: TCP}]
   conditions:
   - {type: Accepted, status: "True", reason: Accepted, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
-  - {type: AddressGranted, status: "True", reason: AddressGranted, message: "192.0.2.1 of pool public", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
+  - {type: AddressAllocated, status: "True", reason: AddressAllocated, message: "192.0.2.1 of pool public", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
   - {type: Programmed, status: "True", reason: Programmed, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
   - {type: Ready, status: "True", reason: Ready, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
   - {type: Degraded, status: "False", reason: AsExpected, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
@@ -60,20 +60,20 @@ spec:
   - {name: node-1, uid: uid-1, addresses: [10.1.0.1]}
   - {name: node-2, uid: uid-2, addresses: [10.1.0.2]}
 status:
-  members: 2/2
+  targetSummary: 2/2
   conditions: [{type: Healthy, status: "True", reason: AsExpected, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}]
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Proxy
 metadata: {name: edge-1}
 spec: {pool: edge}
-status: {boot: b1, phase: Serving, dataplane: builtin, frontends: 1, appliedResourceVersions: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
+status: {instanceID: b1, phase: Serving, dataplane: builtin, frontends: 1, appliedResourceVersions: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
 ---
 apiVersion: fairlead.dev/v1alpha1
 kind: Proxy
 metadata: {name: edge-2}
 spec: {pool: edge}
-status: {boot: b2, phase: Serving, dataplane: builtin, frontends: 1, appliedResourceVersions: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
+status: {instanceID: b2, phase: Serving, dataplane: builtin, frontends: 1, appliedResourceVersions: {loadbalancers: "110", addresses: "110", targetgroups: "110"}}
 ---
 apiVersion: coordination.k8s.io/v1
 kind: Lease

@@ -26,7 +26,7 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 			continue
 		}
 		if p != nil && p.KeepClient {
-			without := problem(f.ID, "spec.proxy.clientAddress", reasonNotSupported,
+			without := problem(f.ID, "spec.proxy.sourceIP", reasonNotSupported,
 				"the builtin data plane cannot preserve the client source IP; use the PROXY protocol, or a class with the nftables data plane")
 			without.Effect = lb.ServedWithout
 			out = append(out, without)

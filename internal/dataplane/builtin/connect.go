@@ -27,8 +27,8 @@ const scarcePause = 10 * time.Millisecond
 
 // Reasons for rejecting a client, used as metric label values.
 const (
-	noMembers    = "no_members"
-	notConnected = "not_connected"
+	noMembers    = "no_target"
+	notConnected = "connect_failed"
 	notAllowed   = "not_allowed"
 )
 

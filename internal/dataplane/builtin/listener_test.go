@@ -169,7 +169,7 @@ func TestCheckNamesWhatItCannotExpress(t *testing.T) {
 	}
 	want := []string{
 		"3 Rejected NotSupported spec.ports.protocol", "7 Rejected NotSupported spec.healthCheck.type",
-		"9 Rejected NotSupported spec.proxyProtocol", "10 Degraded NotSupported spec.proxy.clientAddress",
+		"9 Rejected NotSupported spec.proxyProtocol", "10 Degraded NotSupported spec.proxy.sourceIP",
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

@@ -33,14 +33,14 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "fairlead_proxy_" + name, Help: help}, labels)
 	}
 	m := &metrics{
-		connects:        counter("connects_total", "Connection attempts to targets, by result (ok, refused, timeout, unreachable, local, reset). local means the proxy host ran out of resources; reset is the subset of ok that the target reset immediately without sending data.", "tenant", "target", "result"),
-		accepted:        counter("accepted_total", "Client connections accepted.", "tenant", "loadbalancer"),
-		retries:         counter("retries_total", "Connection attempts retried on another target.", "tenant"),
-		refusedClients:  counter("refused_clients_total", "Client connections rejected, by reason (no_members, not_connected, not_allowed).", "tenant", "because"),
+		connects:        counter("connect_attempts_total", "Connection attempts to targets, by result (ok, refused, timeout, unreachable, local, reset). local means the proxy host ran out of resources; reset is the subset of ok that the target reset immediately without sending data.", "tenant", "target", "result"),
+		accepted:        counter("accepted_connections_total", "Client connections accepted.", "tenant", "loadbalancer"),
+		retries:         counter("connect_retries_total", "Connection attempts retried on another target.", "tenant"),
+		refusedClients:  counter("rejected_connections_total", "Client connections rejected, by reason (no_target, connect_failed, not_allowed).", "tenant", "reason"),
 		openConnections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_open_connections", Help: "TCP connections currently being proxied."}, []string{"tenant"}),
 		flows:           prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_udp_flows", Help: "UDP flows currently active."}, []string{"tenant"}),
-		dropped:         counter("udp_dropped_total", "UDP datagrams dropped, by reason (no_room, not_allowed, not_sent). Datagrams without a target are counted as rejected connections instead.", "tenant", "because"),
-		evicted:         prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_udp_evicted_total", Help: "UDP flows evicted because a flow limit was reached."}),
+		dropped:         counter("udp_dropped_packets_total", "UDP datagrams dropped, by reason (flow_limit, not_allowed, send_failed). Datagrams without a target are counted as rejected connections instead.", "tenant", "reason"),
+		evicted:         prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_udp_evicted_flows_total", Help: "UDP flows evicted because a flow limit was reached."}),
 		acceptErrors:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_proxy_accept_errors_total", Help: "Failures to accept a connection, usually because the proxy is out of file descriptors."}),
 		listeners:       prometheus.NewGauge(prometheus.GaugeOpts{Name: "fairlead_proxy_listeners", Help: "Listening sockets."}),
 		targets:         map[[2]string]*targetMetrics{},

@@ -26,12 +26,12 @@ func TestSeriesLiveAsLongAsWhatTheySpeakOf(t *testing.T) {
 		}
 	}
 	open := `open_connections tenant=tenant`
-	connects := fmt.Sprintf("connects_total result=ok target=%s tenant=tenant 1", c.name)
-	want("with one connection", `accepted_total loadbalancer=web tenant=tenant 1`, connects, "listeners 1", open+" 1")
+	connects := fmt.Sprintf("connect_attempts_total result=ok target=%s tenant=tenant 1", c.name)
+	want("with one connection", `accepted_connections_total loadbalancer=web tenant=tenant 1`, connects, "listeners 1", open+" 1")
 
 	p.apply() // The series must remain while the connection is open.
 	poll.True(t, patience, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
-	want("without the frontend", `accepted_total loadbalancer=web tenant=tenant 1`, connects, open+" 1")
+	want("without the frontend", `accepted_connections_total loadbalancer=web tenant=tenant 1`, connects, open+" 1")
 
 	c.Close()
 	poll.True(t, patience, "the connection ends", func() bool { return len(p.Observe().Closing) == 0 })
@@ -76,7 +76,7 @@ func TestATenantsSeriesGoWithItsLastLoadBalancer(t *testing.T) {
 	}
 	listen(t, "m1", at("127.0.1.1", port))
 	mustConnect(t, where).Close()
-	if got := strings.Join(series(t, registry), "\n"); !strings.Contains(got, "refused_clients_total") || !strings.Contains(got, "retries_total") {
+	if got := strings.Join(series(t, registry), "\n"); !strings.Contains(got, "rejected_connections_total") || !strings.Contains(got, "connect_retries_total") {
 		t.Fatalf("want series for rejected connections and retries, got:\n%s", got)
 	}
 	p.apply()

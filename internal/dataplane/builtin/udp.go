@@ -23,8 +23,8 @@ const (
 
 // UDP-specific reasons for dropping a datagram, used as metric label values.
 const (
-	noRoom  = "no_room"
-	notSent = "not_sent"
+	noRoom  = "flow_limit"
+	notSent = "send_failed"
 )
 
 // udpSocket is the socket of a UDP listener and its flows. The socket stays open while it has

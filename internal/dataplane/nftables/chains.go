@@ -8,9 +8,9 @@ import (
 const (
 	flagFin, flagSyn, flagRst, flagAck = 0x01, 0x02, 0x04, 0x10
 
-	chainNobody  = "nobody"
+	chainNobody  = "no_target"
 	chainDenied  = "denied"
-	chainAstray  = "astray"
+	chainAstray  = "unknown_connection"
 	chainCut     = "terminate"
 	chainInvalid = "invalid"
 	chainHide    = "source_nat"

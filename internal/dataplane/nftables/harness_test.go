@@ -70,7 +70,7 @@ func newWorld(t *testing.T) *world {
 	t.Cleanup(func() {
 		if t.Failed() {
 			rules := slotLists.ReplaceAllString(w.run(w.host, "nft", "list", "ruleset"), "$1")
-			rules, _, _ = strings.Cut(rules, "chain nobody")
+			rules, _, _ = strings.Cut(rules, "chain no_target")
 			t.Logf("log:\n%s\nrules:\n%s", w.log, rules)
 		}
 	})

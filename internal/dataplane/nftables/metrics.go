@@ -44,14 +44,14 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 	}
 	m := &metrics{
 		d: d, registerer: r, seen: map[lb.FrontendID]count64{},
-		accepted:    describe("proxy_accepted_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
+		accepted:    describe("proxy_accepted_connections_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
 		perFrontend: describe("nftables_frontend_connections_total", "Total number of new connections per frontend, including those rejected because no target was available.", "tenant", "loadbalancer", "address", "protocol", "port"),
-		turnedAway:  describe("nftables_turned_away_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "because"),
+		turnedAway:  describe("nftables_rejected_packets_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "reason"),
 		entries:     describe("nftables_conntrack_entries", "Number of conntrack entries in the proxy's network namespace, including those of other programs."),
 		entriesMax:  describe("nftables_conntrack_entries_max", "Maximum number of conntrack entries. The kernel drops new connections when the table is full."),
 		frontends:   describe("proxy_listeners", "Number of active listeners."),
-		leaving:     describe("nftables_leaving", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
-		sweeping:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_counting_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
+		leaving:     describe("nftables_draining_objects", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
+		sweeping:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
 		failures:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
 	}
 	if r != nil {
@@ -95,7 +95,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	gauge(m.frontends, float64(len(served)))
-	gauge(m.leaving, float64(leavers), "member")
+	gauge(m.leaving, float64(leavers), "target")
 	gauge(m.leaving, float64(closers), "frontend")
 	if v, err := m.d.ns.sysctls(conntrackCount, conntrackMax); err == nil {
 		for name, desc := range map[string]*prometheus.Desc{conntrackCount: m.entries, conntrackMax: m.entriesMax} {

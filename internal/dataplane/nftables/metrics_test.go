@@ -30,29 +30,29 @@ func TestMetricsAreReadFromTheKernel(t *testing.T) {
 		}
 	}
 	expect(`
-# HELP fairlead_proxy_accepted_total Total number of client connections accepted.
-# TYPE fairlead_proxy_accepted_total counter
-fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 5
+# HELP fairlead_proxy_accepted_connections_total Total number of client connections accepted.
+# TYPE fairlead_proxy_accepted_connections_total counter
+fairlead_proxy_accepted_connections_total{loadbalancer="web",tenant="acme"} 5
 # HELP fairlead_nftables_frontend_connections_total Total number of new connections per frontend, including those rejected because no target was available.
 # TYPE fairlead_nftables_frontend_connections_total counter
 fairlead_nftables_frontend_connections_total{address="198.18.0.1",loadbalancer="web",port="80",protocol="TCP",tenant="acme"} 3
 fairlead_nftables_frontend_connections_total{address="2001:db8::1",loadbalancer="web",port="80",protocol="TCP",tenant="acme"} 2
-`, "fairlead_proxy_accepted_total", "fairlead_nftables_frontend_connections_total")
+`, "fairlead_proxy_accepted_connections_total", "fairlead_nftables_frontend_connections_total")
 	expect(`
-# HELP fairlead_nftables_turned_away_total Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).
-# TYPE fairlead_nftables_turned_away_total counter
-fairlead_nftables_turned_away_total{because="astray"} 0
-fairlead_nftables_turned_away_total{because="denied"} 0
-fairlead_nftables_turned_away_total{because="nobody"} 1
-`, "fairlead_nftables_turned_away_total")
+# HELP fairlead_nftables_rejected_packets_total Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).
+# TYPE fairlead_nftables_rejected_packets_total counter
+fairlead_nftables_rejected_packets_total{reason="unknown_connection"} 0
+fairlead_nftables_rejected_packets_total{reason="denied"} 0
+fairlead_nftables_rejected_packets_total{reason="no_target"} 1
+`, "fairlead_nftables_rejected_packets_total")
 	// Changing the hash replaces the map element, which resets its kernel counter.
 	w.apply(both(lb.TCP, byClient, 11))
 	w.spread("", vip, 1)
 	expect(`
-# HELP fairlead_proxy_accepted_total Total number of client connections accepted.
-# TYPE fairlead_proxy_accepted_total counter
-fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 6
-`, "fairlead_proxy_accepted_total")
+# HELP fairlead_proxy_accepted_connections_total Total number of client connections accepted.
+# TYPE fairlead_proxy_accepted_connections_total counter
+fairlead_proxy_accepted_connections_total{loadbalancer="web",tenant="acme"} 6
+`, "fairlead_proxy_accepted_connections_total")
 	limited := both(lb.TCP, byClient, 11)
 	for _, f := range limited.Tenants["acme"].Frontends {
 		f.Sources = []netip.Prefix{netip.MustParsePrefix("10.1.0.3/32"), netip.MustParsePrefix("fd01::/64")}
@@ -61,10 +61,10 @@ fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 6
 	w.spread("10.1.0.3", vip, 2)
 	w.dial(w.client, "10.1.0.2", vip)
 	expect(`
-# HELP fairlead_proxy_accepted_total Total number of client connections accepted.
-# TYPE fairlead_proxy_accepted_total counter
-fairlead_proxy_accepted_total{loadbalancer="web",tenant="acme"} 8
-`, "fairlead_proxy_accepted_total")
+# HELP fairlead_proxy_accepted_connections_total Total number of client connections accepted.
+# TYPE fairlead_proxy_accepted_connections_total counter
+fairlead_proxy_accepted_connections_total{loadbalancer="web",tenant="acme"} 8
+`, "fairlead_proxy_accepted_connections_total")
 	if problems, err := testutil.GatherAndLint(r); err != nil || len(problems) > 0 {
 		t.Error(problems, err)
 	}

@@ -49,9 +49,9 @@ func commentOf(userdata []byte) string {
 
 // Names of the counters for rejected packets. They are also used as metric label values.
 const (
-	counterNobody = "nobody"
+	counterNobody = "no_target"
 	counterDenied = "denied"
-	counterAstray = "astray"
+	counterAstray = "unknown_connection"
 )
 
 // addTo adds the table to a batch, with its sets and rules, without elements.

@@ -13,7 +13,7 @@ import (
 
 // annotationMissing lists the holders of an Address whose LoadBalancers no longer exist, as
 // comma-separated namespace/name pairs.
-const annotationMissing = "fairlead.dev/missing"
+const annotationMissing = "fairlead.dev/missing-holders"
 
 // MissingHolders parses the missing holders and the retention deadline from an Address's
 // annotations. It ignores an invalid deadline.

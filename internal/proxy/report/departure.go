@@ -89,7 +89,7 @@ func (w Departure) TryPublish(ctx context.Context) error {
 		st := &px.Status
 		st.Seq++
 		st.Phase, st.AppliedResourceVersions, st.Reports, st.Held, st.Frontends = v1alpha1.ProxyLeft, nil, "", nil, 0
-		setReady(st, metav1.ConditionFalse, ReasonLeft, "the proxy is decommissioned and serves no traffic; start it again or delete this Proxy")
+		setReady(st, metav1.ConditionFalse, ReasonDecommissioned, "the proxy is decommissioned and serves no traffic; start it again or delete this Proxy")
 		if _, err := w.Hub.UpdateProxyStatus(ctx, px); err != nil {
 			return fmt.Errorf("writing the status of Proxy %s: %w", w.Name, err)
 		}

@@ -20,7 +20,7 @@ type Metrics struct {
 func NewMetrics(r prometheus.Registerer, buckets []float64) *Metrics {
 	m := &Metrics{
 		versions: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "fairlead_proxy_through_resource_version",
+			Name: "fairlead_proxy_applied_resource_version",
 			Help: "Latest applied resource version in the Proxy status, by resource.",
 		}, []string{"resource"}),
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -28,12 +28,12 @@ func NewMetrics(r prometheus.Registerer, buckets []float64) *Metrics {
 			Help: "Writes to the hub by object (status, report, lease) and result (written, deleted, conflict, failed).",
 		}, []string{"object", "result"}),
 		fileTime: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name:    "fairlead_proxy_file_duration_seconds",
+			Name:    "fairlead_proxy_checkpoint_write_duration_seconds",
 			Help:    "Time taken to write the checkpoint.",
 			Buckets: buckets,
 		}),
 		fileFails: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "fairlead_proxy_file_failures_total",
+			Name: "fairlead_proxy_checkpoint_write_failures_total",
 			Help: "Number of failed checkpoint writes. The proxy acknowledges no changes until a write succeeds.",
 		}),
 	}

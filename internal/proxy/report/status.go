@@ -27,17 +27,17 @@ const (
 	// ReasonFenced: the proxy serves no traffic because spec.fenced is set; remove the field when it
 	// may serve again.
 	ReasonFenced = "Fenced"
-	// ReasonLeaving: the proxy is being decommissioned and accepts no new connections; wait for the
+	// ReasonDecommissioning: the proxy is being decommissioned and accepts no new connections; wait for the
 	// open ones to close.
-	ReasonLeaving = "Leaving"
-	// ReasonLeft: the proxy is decommissioned; start it again or delete this Proxy.
-	ReasonLeft = "Left"
+	ReasonDecommissioning = "Decommissioning"
+	// ReasonDecommissioned: the proxy is decommissioned; start it again or delete this Proxy.
+	ReasonDecommissioned = "Decommissioned"
 	// ReasonApplyFailed: the data plane cannot apply the new configuration and keeps the previous
 	// one; check the message and the proxy's logs.
 	ReasonApplyFailed = "ApplyFailed"
-	// ReasonFileFailed: the proxy cannot write its checkpoint, so it acknowledges no changes or
+	// ReasonCheckpointWriteFailed: the proxy cannot write its checkpoint, so it acknowledges no changes or
 	// releases; free disk space or fix the error in the message.
-	ReasonFileFailed = "FileFailed"
+	ReasonCheckpointWriteFailed = "CheckpointWriteFailed"
 	// ReasonDuplicateName: two processes use the same proxy name; give each a unique --name.
 	ReasonDuplicateName = "DuplicateName"
 )
@@ -325,7 +325,7 @@ func (r *Reporter) statusNow() v1alpha1.ProxyStatus {
 	case r.state.Leaving:
 		// In phase Starting, the proxy does not delay new LoadBalancers but still blocks releases.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
-		setReady(&st, metav1.ConditionFalse, ReasonLeaving, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
+		setReady(&st, metav1.ConditionFalse, ReasonDecommissioning, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
 	case r.state.Fence != nil:
 		// Applied versions would wrongly imply that the proxy serves those objects.
 		st.AppliedResourceVersions = nil
@@ -422,7 +422,7 @@ func (r *Reporter) setFileFailed(st *v1alpha1.ProxyStatus) {
 	if r.inbox.Frozen() != nil {
 		does = "acknowledge address releases"
 	}
-	setReady(st, metav1.ConditionFalse, ReasonFileFailed, fmt.Sprintf(
+	setReady(st, metav1.ConditionFalse, ReasonCheckpointWriteFailed, fmt.Sprintf(
 		"%s, but cannot %s until it can write its checkpoint: %v; free disk space or fix this error", r.does(), does, r.fileFails))
 }
 

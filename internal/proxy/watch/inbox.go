@@ -154,7 +154,7 @@ func (in *Inbox) takeIn(r Resource, b batch) {
 		old := in.known[r][k]
 		switch {
 		case o != nil && old != nil && servedAlike(old, o):
-			in.events(r, "same")
+			in.events(r, "unchanged")
 		case o != nil:
 			if t, ok := o.(*v1alpha1.Tenant); ok && in.frozen != nil {
 				in.memory.ObservedEpoch = max(in.memory.ObservedEpoch, t.Status.HubEpoch)

@@ -11,13 +11,13 @@ import (
 func TestConnectsAreThoseOfOneTarget(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write([]byte(`# HELP fairlead_proxy_connects_total Connects.
-# TYPE fairlead_proxy_connects_total counter
-fairlead_proxy_connects_total{result="ok",target="node-1",tenant="prod-eu"} 7
-fairlead_proxy_connects_total{result="refused",target="node-1",tenant="prod-eu"} 2
-fairlead_proxy_connects_total{result="ok",target="node-1",tenant="prod-us"} 100
-fairlead_proxy_connects_total{result="ok",target="node-2",tenant="prod-eu"} 1e+06
-fairlead_proxy_connects_total_other{result="ok",target="node-1",tenant="prod-eu"} 5
+		_, _ = w.Write([]byte(`# HELP fairlead_proxy_connect_attempts_total Connects.
+# TYPE fairlead_proxy_connect_attempts_total counter
+fairlead_proxy_connect_attempts_total{result="ok",target="node-1",tenant="prod-eu"} 7
+fairlead_proxy_connect_attempts_total{result="refused",target="node-1",tenant="prod-eu"} 2
+fairlead_proxy_connect_attempts_total{result="ok",target="node-1",tenant="prod-us"} 100
+fairlead_proxy_connect_attempts_total{result="ok",target="node-2",tenant="prod-eu"} 1e+06
+fairlead_proxy_connect_attempts_total_other{result="ok",target="node-1",tenant="prod-eu"} 5
 `))
 	}))
 	defer s.Close()

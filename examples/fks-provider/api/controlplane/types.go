@@ -205,10 +205,10 @@ const (
 	ReasonPending = "Pending"
 	// ReasonKubeconfigConflict: the Cluster's kubeconfig Secret is not owned by this control plane;
 	// delete it so that the provider can recreate it.
-	ReasonKubeconfigTaken = "KubeconfigTaken"
+	ReasonKubeconfigConflict = "KubeconfigConflict"
 	// ReasonEndpointNameConflict: a ClusterEndpoint with the required name exists and is not owned by
 	// this object; delete it.
-	ReasonEndpointTaken = "EndpointTaken"
+	ReasonEndpointNameConflict = "EndpointNameConflict"
 	// ReasonDeleting: the control plane is being deleted.
 	ReasonDeleting = "Deleting"
 	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.

@@ -163,7 +163,7 @@ const (
 	ReasonCloudFailed = "CloudFailed"
 	// ReasonEndpointNameConflict: a ClusterEndpoint with the required name exists and is not owned by
 	// this object; delete it.
-	ReasonEndpointTaken = "EndpointTaken"
+	ReasonEndpointNameConflict = "EndpointNameConflict"
 	// ReasonDeleting: the cloud resources are being deleted.
 	ReasonDeleting = "Deleting"
 	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.

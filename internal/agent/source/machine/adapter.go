@@ -49,7 +49,7 @@ func NewSource(env *syncer.Env, mgr manager.Manager, members Members) (syncer.So
 	r := &adapter{Env: env, writer: syncer.NewWriter(env), proxied: env.Defaults.Proxied, silent: newSilence(), beside: newBeside(env.TenantLive, env.Log)}
 	r.Loop = syncer.NewLoop[*clusterv1.LoadBalancer, *clusterv1.LoadBalancer]("mirrors", r.writer, r)
 	env.Metrics.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "fairlead_agent_stands_still", Help: "1 if the agent has paused reconciling Machines and Clusters because a Fairlead manager is active in the same management cluster, otherwise 0.",
+		Name: "fairlead_agent_paused", Help: "1 if the agent has paused reconciling Machines and Clusters because a Fairlead manager is active in the same management cluster, otherwise 0.",
 	}, r.beside.stands))
 	r.beside.changed = func(ctx context.Context) {
 		all, err := syncer.List[*clusterv1.LoadBalancer](ctx, r.Tenant, &clusterv1.LoadBalancerList{}, client.UnsafeDisableDeepCopy)
@@ -174,7 +174,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 		if res.Problem != nil {
 			// The hub's status still applies if only a TargetGroup failed.
 			problem, res.InSync = res.Problem, want.Same(have)
-			if problem.Reason == clusterv1.ReasonNameTaken {
+			if problem.Reason == clusterv1.ReasonNameConflict {
 				problem.Message += "; rename this LoadBalancer, or ask the hub administrator to delete the conflicting object"
 			}
 		}
@@ -189,7 +189,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 			return set, report, nil
 		}
 	case have != nil && !owns(of, have):
-		problem = &diag.Problem{Reason: clusterv1.ReasonNameTaken, Message: fmt.Sprintf("an unrelated LoadBalancer named %s already exists in the hub; rename this LoadBalancer, or ask the hub administrator to delete the other one", have.Name)}
+		problem = &diag.Problem{Reason: clusterv1.ReasonNameConflict, Message: fmt.Sprintf("an unrelated LoadBalancer named %s already exists in the hub; rename this LoadBalancer, or ask the hub administrator to delete the other one", have.Name)}
 	case have != nil && have.DeletionTimestamp != nil:
 		problem = &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the copy of this LoadBalancer in the hub is being deleted and will then be recreated"}
 		set.RequeueAfter = syncer.DeletionPollInterval

@@ -107,7 +107,7 @@ func TestBesideAManagerNothingIsMirrored(t *testing.T) {
 	}
 	b.looked, b.leader = true, "m"
 	c := look()
-	if c == nil || c.Status != metav1.ConditionFalse || c.Reason != clusterv1.ReasonStandsStill || c.ObservedGeneration != 3 || len(is.Finalizers) > 0 {
+	if c == nil || c.Status != metav1.ConditionFalse || c.Reason != clusterv1.ReasonReconciliationPaused || c.ObservedGeneration != 3 || len(is.Finalizers) > 0 {
 		t.Errorf("got condition %+v, want ReconciliationPaused", c)
 	}
 	version := is.ResourceVersion

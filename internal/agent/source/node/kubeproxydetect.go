@@ -108,7 +108,7 @@ func (r *checking) tell(way Way, at time.Time) {
 	h := syncer.Event{Name: fmt.Sprintf("fairlead-agent.checks.%x", at.UnixNano()), Reason: clusterv1.ReasonAsExpected,
 		Note: "kube-proxy is healthy on most Nodes, so health checks use kube-proxy again"}
 	if reason := way.Reason(); reason != "" {
-		h.Warning, h.Reason, h.Note = true, v1alpha1.ReasonCheckedByPort, "Falling back to TCP health checks: "+reason
+		h.Warning, h.Reason, h.Note = true, v1alpha1.ReasonTCPHealthCheckFallback, "Falling back to TCP health checks: "+reason
 	}
 	r.Log.Warn("changed Node health check mode", "mode", way, "reason", h.Note)
 	r.Emit(h)

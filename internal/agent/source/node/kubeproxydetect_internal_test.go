@@ -188,7 +188,7 @@ func TestChecksGoBackWhereMostNodesAreWell(t *testing.T) {
 			t.Fatalf("%s after %s", a.nodes.checkedBy(nil), took)
 		}
 		reasons := []string{(<-a.events).Reason, (<-a.events).Reason}
-		if !slices.Equal(reasons, []string{v1alpha1.ReasonCheckedByPort, "AsExpected"}) {
+		if !slices.Equal(reasons, []string{v1alpha1.ReasonTCPHealthCheckFallback, "AsExpected"}) {
 			t.Errorf("unexpected event reasons %q", reasons)
 		}
 	})

@@ -31,7 +31,7 @@ func (r *wellness) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	groups := groupsOf(list)
 	if WayOf(groups) == ByPort {
 		// A failing node port may only mean that one Service has no Pods.
-		r.over("The earlier warning about unhealthy Nodes no longer applies because health checks now use node ports instead of kube-proxy (" + v1alpha1.ReasonCheckedByPort + ")")
+		r.over("The earlier warning about unhealthy Nodes no longer applies because health checks now use node ports instead of kube-proxy (" + v1alpha1.ReasonTCPHealthCheckFallback + ")")
 		return reconcile.Result{}, nil
 	}
 	why, since := Unwell(groups)
@@ -49,7 +49,7 @@ func (r *wellness) Reconcile(ctx context.Context, _ reconcile.Request) (reconcil
 	// event.
 	if name := "fairlead-agent.unhealthy." + strconv.FormatInt(since.Unix(), 16); r.told == "" {
 		r.told = name
-		r.Emit(syncer.Event{Name: name, Warning: true, Reason: v1alpha1.ReasonMembersUnhealthy,
+		r.Emit(syncer.Event{Name: name, Warning: true, Reason: v1alpha1.ReasonTargetsUnhealthy,
 			Note: why + ", so Services of type LoadBalancer may be unreachable; check kube-proxy on the Nodes, or ask the platform team whether the load balancer can reach them"})
 	}
 	return reconcile.Result{}, nil

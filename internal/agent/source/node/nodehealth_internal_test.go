@@ -91,7 +91,7 @@ func TestWhatLastsIsOverWhenNodesAreCheckedAtTheirPorts(t *testing.T) {
 		look(2)
 		look(2) // the event is not repeated
 		began, over := <-emitted, <-emitted
-		if over.Name != began.Name+".over" || over.Reason != clusterv1.ReasonAsExpected || !strings.Contains(over.Note, v1alpha1.ReasonCheckedByPort) {
+		if over.Name != began.Name+".over" || over.Reason != clusterv1.ReasonAsExpected || !strings.Contains(over.Note, v1alpha1.ReasonTCPHealthCheckFallback) {
 			t.Errorf("after %s: %+v", began.Name, over)
 		}
 	})

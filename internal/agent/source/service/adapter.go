@@ -114,7 +114,7 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (syncer.Objects, syncer.ReportFunc, error) {
 	if l != nil && !MadeFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
-			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameTaken, Refuses: true,
+			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameConflict, Refuses: true,
 				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the platform team", l.Name)}})
 		}, nil
 	}
@@ -133,7 +133,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 				// Drop problems about the unwritten TargetGroup, because they would hide the write error.
 				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool { return p.Reason == ReasonNoBackend || p.Reason == ReasonBackendMissing })
 			}
-			if p.Reason == ReasonNameTaken {
+			if p.Reason == ReasonNameConflict {
 				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the platform team (%s)", Name(Key(s)), p.Message)
 			}
 			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Refuses: true, Outside: p.Reason != clusterv1.ReasonInvalid})

@@ -115,5 +115,5 @@ func WishRefused(l *clusterv1.LoadBalancer) bool {
 		}
 		return false
 	}
-	return refused(clusterv1.ConditionAddressGranted, metav1.ConditionFalse) || refused(clusterv1.ConditionDegraded, metav1.ConditionTrue)
+	return refused(clusterv1.ConditionAddressAllocated, metav1.ConditionFalse) || refused(clusterv1.ConditionDegraded, metav1.ConditionTrue)
 }

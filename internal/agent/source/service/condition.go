@@ -22,9 +22,9 @@ const (
 	ReasonNoNodePort = "NoNodePort"
 	// ReasonTargetPortMismatch: the Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets.
 	ReasonTargetPortMismatch = "TargetPortMismatch"
-	// ReasonNameTaken: the load balancer name generated for the Service is already in use; rename the
+	// ReasonNameConflict: the load balancer name generated for the Service is already in use; rename the
 	// Service or contact the platform team.
-	ReasonNameTaken = "NameTaken"
+	ReasonNameConflict = "NameConflict"
 	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;
 	// check the cluster's load balancer controller.
 	ReasonNoBackend = "NoBackend"
@@ -86,7 +86,7 @@ func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict
 	if l == nil || l.DeletionTimestamp != nil {
 		return Verdict{}
 	}
-	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressGranted} {
+	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated} {
 		if c := current(l, kind); c != nil && c.Status != yes && !passing(c.Reason) {
 			return verdict(no, c.Reason, serviceMessage(c))
 		}
@@ -126,7 +126,7 @@ func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict
 func Waits(l *clusterv1.LoadBalancer) Verdict {
 	v := verdict(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the platform team to check that the Fairlead manager is running")
 	if l != nil {
-		for _, kind := range []string{clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed} {
+		for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed} {
 			if c := current(l, kind); c != nil && c.Status != metav1.ConditionTrue {
 				v = verdict(metav1.ConditionFalse, c.Reason, serviceMessage(c))
 				break

@@ -137,7 +137,7 @@ func TestTheAddressInTheStatusIsAWish(t *testing.T) {
 	wants := func(l *clusterv1.LoadBalancer) []string { return service.Want(s, "", l).Spec.Addresses }
 	wishing := func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{"192.0.2.7"} }
 	refusing := func(l *clusterv1.LoadBalancer) {
-		l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressGranted, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1}}
+		l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1}}
 	}
 	if got := wants(nil); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("LoadBalancer missing: got %q, want the published address", got)
@@ -204,7 +204,7 @@ func TestOnlyAddressesOfItsFamiliesAreWished(t *testing.T) {
 	short := hubs(func(l *clusterv1.LoadBalancer) {
 		l.Spec.Addresses = []string{"192.0.2.7", "2001:db8::7"}
 		l.Status.Conditions = []metav1.Condition{
-			{Type: clusterv1.ConditionAddressGranted, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressGranted, ObservedGeneration: 1},
+			{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressAllocated, ObservedGeneration: 1},
 			{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1},
 		}
 	})

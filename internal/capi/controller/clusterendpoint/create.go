@@ -18,12 +18,12 @@ import (
 // Event reasons for Clusters that request a LoadBalancer with the class annotation.
 const (
 	// EventCreated means that the LoadBalancer was created. No action is needed.
-	EventMade = "LoadBalancerMade"
+	EventMade = "LoadBalancerCreated"
 	// EventNotCreated: the LoadBalancer could not be created; the event message gives the cause.
-	EventNotMade = "LoadBalancerNotMade"
+	EventNotMade = "LoadBalancerNotCreated"
 	// EventClassMismatch: the existing LoadBalancer has a different class than the annotation; delete
 	// it to have it recreated with the annotated class.
-	EventOtherClass = "LoadBalancerOfOtherClass"
+	EventOtherClass = "LoadBalancerClassMismatch"
 )
 
 // ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It

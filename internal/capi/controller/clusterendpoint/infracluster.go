@@ -27,9 +27,9 @@ func (r *Reconciler) judgeTold(infra contract.Reference, now rules.HostPort, p r
 	if !now.Whole() || push.Policy != rules.Tell && push.Policy != rules.Competes {
 		return nil, 0
 	}
-	out := &metav1.Condition{Type: clusterv1.ConditionInfraClusterTold, Status: metav1.ConditionFalse}
+	out := &metav1.Condition{Type: clusterv1.ConditionInfraClusterSynced, Status: metav1.ConditionFalse}
 	at := slices.IndexFunc(p.Problems, func(x rules.Problem) bool {
-		return x.Reason == rules.ReasonInfraCompetes || x.Reason == rules.ReasonInfraDiffers
+		return x.Reason == rules.ReasonInfraManagesEndpoint || x.Reason == rules.ReasonInfraEndpointMismatch
 	})
 	switch {
 	case infra.Object == nil:

@@ -85,7 +85,7 @@ func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 			if said == nil || said.Status != metav1.ConditionTrue || said.Reason != c.reason || strings.Contains(said.Message, "mine") != (c.reason == clusterv1.ReasonLegacyEndpoint) {
 				t.Errorf("unexpected condition %+v", said)
 			}
-			if meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold) != nil {
+			if meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced) != nil {
 				t.Error("got an InfraClusterSynced condition, want none")
 			}
 		})
@@ -123,9 +123,9 @@ func TestInfraClustersAreTold(t *testing.T) {
 		"needs an endpoint":                       {to("Metal3Cluster"), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
 		"referenced by apiVersion":                {clusterWith("", 0, byVersion), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
 		"provider load balancer disabled":         {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", "", disabled), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"provider load balancer enabled":          {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraCompetes, true},
-		"provider always creates a load balancer": {to("GCPCluster"), theirs(infrastructure, "v1beta1", "GCPCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraCompetes, false},
-		"different endpoint":                      {to("Metal3Cluster"), metal("other.example.com"), interceptor.Funcs{}, "other.example.com", "False/" + clusterv1.ReasonInfraDiffers, true},
+		"provider load balancer enabled":          {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraManagesEndpoint, true},
+		"provider always creates a load balancer": {to("GCPCluster"), theirs(infrastructure, "v1beta1", "GCPCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraManagesEndpoint, false},
+		"different endpoint":                      {to("Metal3Cluster"), metal("other.example.com"), interceptor.Funcs{}, "other.example.com", "False/" + clusterv1.ReasonInfraEndpointMismatch, true},
 		"paused":                                  {to("Metal3Cluster"), metal("", annotated), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonPending, true},
 		"not found":                               {to("Metal3Cluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraNotFound, true},
 		"forbidden":                               {to("Metal3Cluster"), metal(""), denied, "", "False/" + clusterv1.ReasonInfraNotFound, true},
@@ -156,7 +156,7 @@ func TestInfraClustersAreTold(t *testing.T) {
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {
 				t.Fatal(err)
 			}
-			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterTold)
+			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced)
 			switch {
 			case said == nil && c.says != "":
 				t.Error("InfraClusterSynced condition is missing")

@@ -220,7 +220,7 @@ func (f *fronts) published(l *clusterv1.LoadBalancer, now rules.HostPort, p rule
 		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead", f.primary.Name))
 	case now.Whole() && (fact.Spec.Same(now) || slices.ContainsFunc(fact.Alternates, now.Same)):
 		if elsewhere(l, now.Host) {
-			return said(metav1.ConditionTrue, clusterv1.ReasonEndpointElsewhere, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in spec.addresses, or forward its traffic to the LoadBalancer.", now, fact.Granted.Host))
+			return said(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in spec.addresses, or forward its traffic to the LoadBalancer.", now, fact.Granted.Host))
 		}
 		return said(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
 	case at >= 0:

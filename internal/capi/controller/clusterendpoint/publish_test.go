@@ -212,7 +212,7 @@ func TestWhatIsPublished(t *testing.T) {
 		},
 		"endpoint address is not assigned": {
 			[]client.Object{clusterWith("203.0.113.1", 6443, names), balancer(frontName, served)},
-			[]string{"Cluster 203.0.113.1:6443", "ClusterEndpoint 203.0.113.1:6443 from Cluster of Cluster", fill + "203.0.113.1:6443 EndpointElsewhere"},
+			[]string{"Cluster 203.0.113.1:6443", "ClusterEndpoint 203.0.113.1:6443 from Cluster of Cluster", fill + "203.0.113.1:6443 EndpointAddressNotAssigned"},
 		},
 		"user's ClusterEndpoint takes precedence": {
 			[]client.Object{clusterWith("", 0, names), endpointAt("mine", key.Name, "new.example.com"), balancer(frontName, served)},

@@ -284,7 +284,7 @@ func (r *Reconciler) say(ctx context.Context, all []clusterv1.ClusterEndpoint, a
 		e := &all[i]
 		said, next := of(e), e.DeepCopy()
 		next.Status.Host, next.Status.Port = at[e.Name].Host, at[e.Name].Port
-		for _, kind := range []string{clusterv1.ConditionSurfaced, clusterv1.ConditionInfraClusterTold} {
+		for _, kind := range []string{clusterv1.ConditionSurfaced, clusterv1.ConditionInfraClusterSynced} {
 			at := slices.IndexFunc(said, func(c metav1.Condition) bool { return c.Type == kind })
 			if at < 0 {
 				meta.RemoveStatusCondition(&next.Status.Conditions, kind)

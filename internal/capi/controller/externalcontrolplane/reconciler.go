@@ -120,7 +120,7 @@ func reason(o *controlplanev1.ExternalControlPlane) string {
 // or, if that is empty, the first cluster that was reached.
 func judge(o *controlplanev1.ExternalControlPlane, f Found) {
 	if meant := cmp.Or(o.Spec.ClusterUID, o.Status.ClusterUID); f.available() && meant != "" && f.ClusterUID != meant {
-		f = found(controlplanev1.ReasonOtherCluster,
+		f = found(controlplanev1.ReasonClusterUIDMismatch,
 			"The kubeconfig points to the cluster with UID %s instead of %s: correct the kubeconfig, or set spec.clusterUID to accept this cluster.", f.ClusterUID, meant)
 	}
 	c := metav1.Condition{Type: controlplanev1.ConditionAvailable, Status: metav1.ConditionFalse, Reason: f.Reason, Message: f.Message}

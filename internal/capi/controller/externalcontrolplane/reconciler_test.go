@@ -170,9 +170,9 @@ func TestJudge(t *testing.T) {
 		"never reached":             {"", []Found{down}, controlplanev1.ReasonUnreachable, "", false},
 		"reached":                   {"", []Found{reached(a)}, controlplanev1.ReasonAvailable, a, true},
 		"unreachable after success": {"", []Found{reached(a), down}, controlplanev1.ReasonUnreachable, a, true},
-		"UID changed":               {"", []Found{reached(a), reached(b)}, controlplanev1.ReasonOtherCluster, a, true},
+		"UID changed":               {"", []Found{reached(a), reached(b)}, controlplanev1.ReasonClusterUIDMismatch, a, true},
 		"UID changed back":          {"", []Found{reached(a), reached(b), reached(a)}, controlplanev1.ReasonAvailable, a, true},
-		"UID differs from spec":     {b, []Found{reached(a)}, controlplanev1.ReasonOtherCluster, "", false},
+		"UID differs from spec":     {b, []Found{reached(a)}, controlplanev1.ReasonClusterUIDMismatch, "", false},
 		"UID matches spec":          {b, []Found{reached(b)}, controlplanev1.ReasonAvailable, b, true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -34,7 +34,7 @@ import (
 func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (reconcile.Result, error) {
 	of := client.ObjectKeyFromObject(l)
 	next := l.DeepCopy()
-	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsFollowed)
+	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsSynced)
 	again := reconcile.Result{}
 	if !contract.IsMoving(l) {
 		by, _ := r.observer(l, class, nil) // If the backend is unknown, all proxies are consulted.
@@ -47,7 +47,7 @@ func (r *Reconciler) letGo(ctx context.Context, l *clusterv1.LoadBalancer, class
 		}
 		if left != "" {
 			again.RequeueAfter = lookAgain
-			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionTargetsFollowed, metav1.ConditionFalse, clusterv1.ReasonStandsStill,
+			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionTargetsSynced, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused,
 				diag.Sentence(fmt.Sprintf("%s cannot remove this LoadBalancer's annotations and TargetGroups yet: %s", r.who().Name, left)))
 		}
 	}

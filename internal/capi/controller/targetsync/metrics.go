@@ -15,8 +15,8 @@ func NewCollector(r *Reconciler) prometheus.Collector {
 		r:       r,
 		members: prometheus.NewDesc("fairlead_machines", "Number of Machine targets by state. A Machine counts once per LoadBalancer.", []string{"state"}, nil),
 		nodes:   prometheus.NewDesc("fairlead_nodes", "Number of hub Node targets by state. A Node counts once per LoadBalancer.", []string{"state"}, nil),
-		held:    prometheus.NewDesc("fairlead_held_machines", "Number of Machines whose deletion is blocked by a LoadBalancer's hook.", nil, nil),
-		oldest:  prometheus.NewDesc("fairlead_held_machine_oldest_seconds", "Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.", nil, nil),
+		held:    prometheus.NewDesc("fairlead_machine_deletions_blocked", "Number of Machines whose deletion is blocked by a LoadBalancer's hook.", nil, nil),
+		oldest:  prometheus.NewDesc("fairlead_machine_deletion_longest_blocked_seconds", "Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.", nil, nil),
 	}
 }
 

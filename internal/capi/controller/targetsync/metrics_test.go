@@ -68,10 +68,10 @@ func TestMachinesAreCountedByState(t *testing.T) {
 // expected returns the Prometheus text output for the given counts.
 func expected(states, nodes map[rules.State]int, held, oldest int) string {
 	b := &strings.Builder{}
-	b.WriteString("# HELP fairlead_held_machine_oldest_seconds Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.\n# TYPE fairlead_held_machine_oldest_seconds gauge\n")
-	fmt.Fprintf(b, "fairlead_held_machine_oldest_seconds %d\n", oldest)
-	b.WriteString("# HELP fairlead_held_machines Number of Machines whose deletion is blocked by a LoadBalancer's hook.\n# TYPE fairlead_held_machines gauge\n")
-	fmt.Fprintf(b, "fairlead_held_machines %d\n", held)
+	b.WriteString("# HELP fairlead_machine_deletion_longest_blocked_seconds Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.\n# TYPE fairlead_machine_deletion_longest_blocked_seconds gauge\n")
+	fmt.Fprintf(b, "fairlead_machine_deletion_longest_blocked_seconds %d\n", oldest)
+	b.WriteString("# HELP fairlead_machine_deletions_blocked Number of Machines whose deletion is blocked by a LoadBalancer's hook.\n# TYPE fairlead_machine_deletions_blocked gauge\n")
+	fmt.Fprintf(b, "fairlead_machine_deletions_blocked %d\n", held)
 	b.WriteString("# HELP fairlead_machines Number of Machine targets by state. A Machine counts once per LoadBalancer.\n# TYPE fairlead_machines gauge\n")
 	for _, s := range rules.States() {
 		fmt.Fprintf(b, "fairlead_machines{state=%q} %d\n", s, states[s])

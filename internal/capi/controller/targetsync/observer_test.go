@@ -23,7 +23,7 @@ import (
 // only drained once they confirm it too.
 func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", Generation: 7, ResourceVersion: "7"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}}},
 	}
 	wants := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining)}

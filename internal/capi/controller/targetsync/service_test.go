@@ -24,7 +24,7 @@ func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, pins: map[pin]*pinned{}}
 	of := types.NamespacedName{Namespace: "ns", Name: "api"}
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-members-0", UID: "g", ResourceVersion: "1", Generation: 1}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", ResourceVersion: "1", Generation: 1}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1", "fd00::1"}, State: v1alpha1.TargetDraining}}
 	slice := func(owner, address string, ready *bool) discoveryv1.EndpointSlice {
 		return discoveryv1.EndpointSlice{

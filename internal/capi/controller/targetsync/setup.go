@@ -25,7 +25,7 @@ import (
 )
 
 // Name identifies the controller in logs, metrics and the --controllers flag.
-const Name = "member"
+const Name = "targetsync"
 
 // discoveryInterval is how often to check that Machines and Nodes can be watched.
 const lookForMachines = 10 * time.Second

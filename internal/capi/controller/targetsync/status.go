@@ -24,7 +24,7 @@ func (r *Reconciler) say(ctx context.Context, v *view, plan *machines.Plan) erro
 	if v.Shared.Frozen == "" {
 		describe(&next.Status, &l.Status, plan, metav1.NewTime(r.Now()))
 	}
-	c := metav1.Condition{Type: clusterv1.ConditionTargetsFollowed, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
+	c := metav1.Condition{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
 	if v.problem != nil {
 		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diag.Sentence(v.problem.Message)
 	}

@@ -65,7 +65,7 @@ func (r *Reconciler) annotate(ctx context.Context, v *view, m *machines.Member) 
 	}
 	if m.Seen.Hook && !m.Hook {
 		r.Logger.Info("removed deletion hook from Machine", "loadbalancer", client.ObjectKeyFromObject(v.LoadBalancer).String(), "machine", m.Machine.Name, "state", string(m.State))
-		if m.Reason == rules.ReasonMaxWaitPassed && r.Events != nil {
+		if m.Reason == rules.ReasonMaxWaitExceeded && r.Events != nil {
 			r.Events.Event(v.LoadBalancer, "Warning", m.Reason, fmt.Sprintf("Machine %s: %s.", m.Machine.Name, m.Message))
 		}
 	}

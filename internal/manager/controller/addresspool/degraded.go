@@ -43,7 +43,7 @@ func degraded(p *v1alpha1.AddressPool, t trouble) metav1.Condition {
 	c := metav1.Condition{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, ObservedGeneration: p.Generation}
 	switch {
 	case len(t.disputes) > 0:
-		c.Reason, c.Message = v1alpha1.ReasonProxiesDisagree, disputesText(t.disputes)
+		c.Reason, c.Message = v1alpha1.ReasonAddressClaimConflict, disputesText(t.disputes)
 	case len(t.frozen) > 0:
 		c.Reason, c.Message = t.frozen[0].HubChanged, ack.FrozenText(t.frozen)
 	case len(t.blocked) > 0:

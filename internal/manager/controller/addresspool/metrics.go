@@ -16,10 +16,10 @@ func (collector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	addresses := prometheus.NewDesc("fairlead_pool_addresses", "Number of addresses in an AddressPool, by state.", []string{"pool", "state"}, nil)
-	waiting := prometheus.NewDesc("fairlead_waiting_loadbalancers", "Number of LoadBalancers waiting for an address, by reason.", []string{"reason"}, nil)
+	waiting := prometheus.NewDesc("fairlead_pending_loadbalancers", "Number of LoadBalancers waiting for an address, by reason.", []string{"reason"}, nil)
 	for _, name := range c.pools.Names() {
 		n := c.pools.Keeper.CountsOf(name)
-		for state, count := range map[string]int64{"free": n.Free, "granted": n.Granted, "releasing": n.Releasing} {
+		for state, count := range map[string]int64{"free": n.Free, "allocated": n.Granted, "releasing": n.Releasing} {
 			out <- prometheus.MustNewConstMetric(addresses, prometheus.GaugeValue, float64(count), name, state)
 		}
 	}

@@ -66,7 +66,7 @@ func (r *Reconciler) sayReleased(ctx context.Context, l *clusterv1.LoadBalancer)
 	s := &next.Status
 	s.Addresses, s.Ports = nil, nil
 	text := diag.Sentence("the load balancer has stopped serving and released its addresses. Deletion is waiting for finalizers: " + strings.Join(l.Finalizers, ", "))
-	for _, kind := range []string{clusterv1.ConditionAddressGranted, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
+	for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
 		conditions.Set(&s.Conditions, l.Generation, kind, metav1.ConditionFalse, clusterv1.ReasonDeleting, text)
 	}
 	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")

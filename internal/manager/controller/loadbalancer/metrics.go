@@ -26,7 +26,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "fairlead_loadbalancers", Help: "Number of LoadBalancers, by the reason of their Ready condition.",
 		}, []string{"reason"}),
 		readySeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "fairlead_programmed_seconds", Help: "Time in seconds from a LoadBalancer's creation until it is Programmed, accurate to one second.",
+			Name: "fairlead_loadbalancer_programming_duration_seconds", Help: "Time in seconds from a LoadBalancer's creation until it is Programmed, accurate to one second.",
 			Buckets: prometheus.ExponentialBuckets(0.05, 2, 14),
 		}),
 	}

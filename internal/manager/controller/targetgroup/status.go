@@ -92,9 +92,9 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 		if byPort != "" {
 			message += " on at least one Service's node port"
 		}
-		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonMembersUnhealthy, diag.Message(message+": "+strings.Join(sick, ", ")+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy, diag.Message(message+": "+strings.Join(sick, ", ")+"."))
 	case byPort != "":
-		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonCheckedByPort, diag.Message("Falling back to TCP health checks: "+byPort+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonTCPHealthCheckFallback, diag.Message("Falling back to TCP health checks: "+byPort+"."))
 	default:
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}

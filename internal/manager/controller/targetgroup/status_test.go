@@ -47,8 +47,8 @@ func TestChecksByPortAreSaid(t *testing.T) {
 		reason string
 		says   string
 	}{
-		{"all pass", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "", v1alpha1.ReasonCheckedByPort, "kube-proxy not detected"},
-		{"one fails", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "TCP:31000", v1alpha1.ReasonMembersUnhealthy, "on at least one Service's node port: n1"},
+		{"all pass", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "", v1alpha1.ReasonTCPHealthCheckFallback, "kube-proxy not detected"},
+		{"one fails", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, "TCP:31000", v1alpha1.ReasonTargetsUnhealthy, "on at least one Service's node port: n1"},
 		{"annotation with an HTTP check", clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256, Path: "/healthz"}, "", clusterv1.ReasonAsExpected, ""},
 		{"annotation with a fixed port", clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 80}, "", clusterv1.ReasonAsExpected, ""},
 	} {

@@ -7,7 +7,7 @@ import (
 // NewCollector returns a collector for the last Lease renewal of each Tenant's agent. Only the
 // leader exports it, and only for agents that have connected.
 func NewCollector(r *Reconciler) prometheus.Collector {
-	return collector{r, prometheus.NewDesc("fairlead_tenant_agent_heard_timestamp_seconds", "Unix time at which the manager last saw the Tenant's agent renew its Lease. It resets to the current time when the leader changes.", []string{"tenant"}, nil)}
+	return collector{r, prometheus.NewDesc("fairlead_tenant_agent_heartbeat_timestamp_seconds", "Unix time at which the manager last saw the Tenant's agent renew its Lease. It resets to the current time when the leader changes.", []string{"tenant"}, nil)}
 }
 
 type collector struct {

@@ -11,7 +11,7 @@ const (
 	// Finalizer blocks the deletion of a Tenant until its resources are released.
 	Finalizer = "fairlead.dev/tenant"
 	// annotationCreatedBy marks a namespace that the manager created and will delete with its Tenant.
-	annotationMade = "fairlead.dev/made-by"
+	annotationMade = "fairlead.dev/created-by"
 	// AgentRole is the ClusterRole that is bound to each agent in its Tenant's namespace. It is
 	// installed with the manager.
 	AgentRole = "fairlead-agent"

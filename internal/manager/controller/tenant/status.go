@@ -61,7 +61,7 @@ func describe(f facts) v1alpha1.TenantStatus {
 	case f.terminating:
 		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting, fmt.Sprintf("Namespace %s is being deleted and will be recreated.", namespace))
 	case !f.owned:
-		set(v1alpha1.ConditionReady, metav1.ConditionFalse, v1alpha1.ReasonNamespaceTaken,
+		set(v1alpha1.ConditionReady, metav1.ConditionFalse, v1alpha1.ReasonNamespaceConflict,
 			fmt.Sprintf("Namespace %s already exists and does not belong to this Tenant. Recreate the Tenant with another namespace, or label the namespace with %s=%s.", namespace, v1alpha1.LabelTenant, f.tenant.Name))
 	case f.tenant.Spec.Suspend:
 		set(v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonSuspended, "The Tenant is suspended, so its LoadBalancers serve no traffic. Set spec.suspend to false to resume.")
@@ -87,7 +87,7 @@ func describe(f facts) v1alpha1.TenantStatus {
 	}
 	s.ClusterUID = uidOf(f.tenant.Cluster())
 	if f.lease == nil {
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, "No agent has connected yet. Start one with the Tenant's kubeconfig.")
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, "No agent has connected yet. Start one with the Tenant's kubeconfig.")
 		return s
 	}
 	cluster := uidOf(f.lease.Annotations[v1alpha1.AnnotationClusterUID])
@@ -114,17 +114,17 @@ func describe(f facts) v1alpha1.TenantStatus {
 	connected := ours && !f.silent
 	switch {
 	case connected && against != "":
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionTrue, v1alpha1.ReasonOtherCluster, against)
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionTrue, v1alpha1.ReasonClusterUIDMismatch, against)
 	case connected:
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionTrue, v1alpha1.ReasonAgentConnected, "")
 	case against != "":
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonOtherCluster, against)
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonClusterUIDMismatch, against)
 	case s.ClusterUID == "":
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, fmt.Sprintf("The agent Lease has no valid cluster UID in its %s annotation. Start an agent with the Tenant's kubeconfig.", v1alpha1.AnnotationClusterUID))
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The agent Lease has no valid cluster UID in its %s annotation. Start an agent with the Tenant's kubeconfig.", v1alpha1.AnnotationClusterUID))
 	case !ours:
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentNeverSeen, fmt.Sprintf("The Tenant is bound to cluster %s, whose agent has not connected yet. Start it with the Tenant's kubeconfig.", s.ClusterUID))
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The Tenant is bound to cluster %s, whose agent has not connected yet. Start it with the Tenant's kubeconfig.", s.ClusterUID))
 	default:
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentSilent, "The agent's Lease has expired. Check the agent's logs. Existing load balancers keep working.")
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentLeaseExpired, "The agent's Lease has expired. Check the agent's logs. Existing load balancers keep working.")
 	}
 	return s
 }

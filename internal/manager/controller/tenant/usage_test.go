@@ -91,13 +91,13 @@ func TestAnAgentsWordsAreNoMoreThanWords(t *testing.T) {
 		want, agent, reason          string
 	}{
 		"first contact":                     {uid: good, version: "v1.2.3-0.20260102030405-abcdefabcdef+dirty", want: good, agent: "v1.2.3-0.20260102030405-abcdefabcdef+dirty", reason: v1alpha1.ReasonAgentConnected},
-		"a UID that is too long":            {uid: long, version: "v1", reason: v1alpha1.ReasonAgentNeverSeen},
-		"a UID that is a command":           {uid: "$(reboot)", reason: v1alpha1.ReasonAgentNeverSeen},
+		"a UID that is too long":            {uid: long, version: "v1", reason: v1alpha1.ReasonWaitingForAgent},
+		"a UID that is a command":           {uid: "$(reboot)", reason: v1alpha1.ReasonWaitingForAgent},
 		"a version that is too long":        {uid: good, version: long, want: good, reason: v1alpha1.ReasonAgentConnected},
 		"a version with control characters": {uid: good, version: "v1\x1b[2J", want: good, reason: v1alpha1.ReasonAgentConnected},
 		"a rejected UID that is a command":  {bound: good, uid: good, refused: "x;reboot", want: good, reason: v1alpha1.ReasonAgentConnected},
-		"another's":                         {bound: good, uid: good, refused: "uid-2", want: good, reason: v1alpha1.ReasonOtherCluster},
-		"bound to an invalid UID":           {bound: long, uid: good, reason: v1alpha1.ReasonOtherCluster},
+		"another's":                         {bound: good, uid: good, refused: "uid-2", want: good, reason: v1alpha1.ReasonClusterUIDMismatch},
+		"bound to an invalid UID":           {bound: long, uid: good, reason: v1alpha1.ReasonClusterUIDMismatch},
 	} {
 		tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "web"}}
 		if c.bound != "" {

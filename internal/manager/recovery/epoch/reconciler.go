@@ -30,7 +30,7 @@ const (
 	lookAgain = time.Hour
 	// annotationExtendedEpoch records the epoch in which a live agent's deadline was extended, so
 	// that this happens only once.
-	annotationHeldAgain = "fairlead.dev/held-again"
+	annotationHeldAgain = "fairlead.dev/retention-extended-epoch"
 )
 
 // Options configures a Reconciler.
@@ -175,7 +175,7 @@ func (r *Reconciler) wait(ctx context.Context, t *v1alpha1.Tenant, a agent, next
 	next.Status.AgentEpoch = next.Status.HubEpoch
 	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
 	if r.Events != nil {
-		r.Events.Event(t, "Warning", v1alpha1.ReasonAgentSilent,
+		r.Events.Event(t, "Warning", v1alpha1.ReasonAgentLeaseExpired,
 			"Timed out waiting for the agent to resynchronize after the hub was restored or replaced. Proxies now serve the LoadBalancers stored in the hub, which may be outdated. Check the agent's logs.")
 	}
 	return 0, nil

@@ -4,20 +4,20 @@ metadata: {name: full-ranges}
 spec:
   ranges: [192.0.2.0/26, 192.0.2.128-192.0.2.140, "fd00::/120"]
   granularity: Address
-  use:
+  allowedConsumers:
     tenants: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: NotIn, values: [d]}]}
     namespaceSelector: {matchLabels: {a: b}, matchExpressions: [{key: c, operator: In, values: [d]}]}
-  share: Namespace
-  perTenant: 20
+  sharingPolicy: Namespace
+  maxPerTenant: 20
   requestable: true
   quarantine: 1m0s
-  onSilentProxy: Hold
+  unreachableProxyPolicy: Retain
   restoring: true
 status:
   free: 40
-  granted: 20
+  allocated: 20
   releasing: 1
-  held: 1
+  orphaned: 1
   conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---
 apiVersion: fairlead.dev/v1alpha1

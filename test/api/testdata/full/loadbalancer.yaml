@@ -14,7 +14,7 @@ spec:
   ports:
   - {name: https, protocol: TCP, port: 443, targetPort: 6443, mode: HTTPS, tls: {certificateRefs: [{name: cert}]}}
   - {name: dns, protocol: UDP, port: 443, mode: UDP}
-  healthCheck: {type: HTTPS, port: 6443, path: /readyz, interval: 2s, timeout: 1s, healthy: 2, unhealthy: 2, alive: [401, 403]}
+  healthCheck: {type: HTTPS, port: 6443, path: /readyz, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [401, 403]}
   failOpen: true
   machineHooks: {type: PreDrain, maxWait: 10m0s, onMaxWait: Release}
   addressTypes: [InternalIP]
@@ -36,7 +36,7 @@ status:
   targetSelector: a=b
   targets: [{name: m, address: 10.0.0.4, state: active, reason: r, message: m, since: "2026-01-02T03:04:05Z"}]
   activeTargets: [m]
-  members: 1/1
+  targetSummary: 1/1
   conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---
 apiVersion: cluster.x-k8s.io/v1beta1

@@ -2,11 +2,11 @@ apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
 metadata: {name: full-proxy}
 spec:
-  proxy: {pool: edge, placement: Every, assignAddresses: true, clientAddress: Keep}
+  proxy: {pool: edge, placement: ActiveActive, assignAddresses: true, sourceIP: Preserve}
   addressPools: [public]
   defaults:
     drainTimeout: 5m0s
-    healthCheck: {type: HTTP, port: 80, path: /, interval: 2s, timeout: 1s, healthy: 2, unhealthy: 2, alive: [404]}
+    healthCheck: {type: HTTP, port: 80, path: /, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [404]}
 status:
   conditions: [{type: Accepted, status: "True", reason: Accepted, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
 ---

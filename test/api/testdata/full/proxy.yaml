@@ -8,16 +8,16 @@ spec:
   machineRef: {namespace: default, name: m}
   fenced: {by: admin, reason: host failure}
 status:
-  boot: b
-  seq: 812
+  instanceID: b
+  sequence: 812
   epoch: 3
-  thawedEpoch: 2
+  resyncedEpoch: 2
   hubUID: u
   version: v
   dataplane: builtin
   phase: Serving
   appliedResourceVersions: {loadbalancers: "88123", targetgroups: "88140", addresses: "88121", loadbalancerclasses: "70", tenants: "71"}
-  reports: "88130"
-  held: [prod-eu]
+  reportResourceVersion: "88130"
+  unconfirmedNamespaces: [prod-eu]
   frontends: 312
   conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

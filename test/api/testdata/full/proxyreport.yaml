@@ -1,11 +1,11 @@
 apiVersion: fairlead.dev/v1alpha1
 kind: ProxyReport
 metadata: {name: edge-1}
-boot: b
-refused: [{loadBalancer: x, port: 80, protocol: TCP, problem: {field: f, reason: PortNotPermitted, message: m}}]
-servedWithout: [{loadBalancer: x, port: 80, protocol: TCP, problem: {field: f, reason: NotSupported, message: m}}]
-members: [{targetGroup: nodes-0, groupUID: u, target: node-2, targetUID: v, address: 10.1.0.5, check: "HTTP:10256/healthz", state: Draining, message: m, openConnections: 4}]
+instanceID: b
+rejected: [{loadBalancer: x, port: 80, protocol: TCP, problem: {field: f, reason: PortNotPermitted, message: m}}]
+degraded: [{loadBalancer: x, port: 80, protocol: TCP, problem: {field: f, reason: NotSupported, message: m}}]
+targets: [{targetGroup: nodes-0, groupUID: u, target: node-2, targetUID: v, address: 10.1.0.5, check: "HTTP:10256/healthz", state: Draining, message: m, openConnections: 4}]
 addresses: [{name: 192.0.2.7, uid: u, state: Gone, openConnections: 1}]
-serves: [{address: 192.0.2.8, loadBalancer: x, ports: [TCP/80]}]
-servesMissing: [{namespace: lab, address: 192.0.2.9, loadBalancer: web, ports: [TCP/443]}]
+addressClaims: [{address: 192.0.2.8, loadBalancer: x, ports: [TCP/80]}]
+orphanedAddressClaims: [{namespace: lab, address: 192.0.2.9, loadBalancer: web, ports: [TCP/443]}]
 truncated: true

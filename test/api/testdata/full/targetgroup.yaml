@@ -2,12 +2,12 @@ apiVersion: fairlead.dev/v1alpha1
 kind: TargetGroup
 metadata: {name: full}
 spec:
-  healthCheck: {type: HTTP, port: 10256, path: /healthz, interval: 2s, timeout: 1s, healthy: 2, unhealthy: 2, alive: [404]}
-  targets: [{name: node, uid: u, addresses: [10.1.0.4], zone: a, weight: 1, ready: true, state: Draining, drainFor: 5m0s}]
+  healthCheck: {type: HTTP, port: 10256, path: /healthz, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [404]}
+  targets: [{name: node, uid: u, addresses: [10.1.0.4], zone: a, weight: 1, ready: true, state: Draining, drainTimeout: 5m0s}]
 status:
   targets: [{name: node, uid: u, state: draining, message: m, openConnections: 4, since: "2026-01-02T03:04:05Z"}]
-  members: 0/1
+  targetSummary: 0/1
   targetCount: 1
   withinQuota: ["u/10.1.0.4"]
-  beyondQuota: 1
+  overQuota: 1
   conditions: [{type: Healthy, status: "True", reason: AsExpected, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

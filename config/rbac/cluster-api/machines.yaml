@@ -2,7 +2,7 @@
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: fairlead-members
+  name: fairlead-machines
 rules:
 # Set deletion hooks, state annotations and the control plane LoadBalancer label.
 - apiGroups: [cluster.x-k8s.io]
@@ -16,11 +16,11 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: fairlead-members
+  name: fairlead-machines
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: fairlead-members
+  name: fairlead-machines
 subjects:
 - kind: ServiceAccount
   name: fairlead-manager
